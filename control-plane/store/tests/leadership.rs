@@ -141,4 +141,15 @@ mod shared {
         .await;
         assert!(two.state("times").is_some());
     }
+
+    /// Regression: it stood by behind its own key and renewed that key's lease, so that nobody ever led again.
+    #[tokio::test]
+    async fn who_won_without_hearing_of_it_leads_with_its_next_try() {
+        let Some(address) = shared() else { return };
+        let store = open(&options_for(address), &options()).await;
+        drop(in_time("it wins", store.campaign("one")).await);
+        let leadership = in_time("it leads", store.campaign("one")).await;
+        let written = store.commit_as(leadership.fence(), vec![create(&key("n", "a"), "1")]);
+        assert!(written.await.is_ok());
+    }
 }

@@ -105,16 +105,23 @@ impl Presence {
         };
         let call = self.client.call(wire::TXN, question);
         let answer: TxnResponse = call.await.map_err(|status| refusal(&status))?;
-        if !answer.succeeded {
-            let leader = answer.responses.iter().find_map(|response| {
-                let Answer::Range(range) = response.answer.as_ref()?;
-                Some(String::from_utf8_lossy(&range.kvs.first()?.value).into_owned())
-            });
-            return Ok(Err(leader.unwrap_or_default()));
-        }
+        let standing = answer.responses.iter().find_map(|response| {
+            let Answer::Range(range) = response.answer.as_ref()?;
+            range.kvs.first()
+        });
+        let term = match standing {
+            _ if answer.succeeded => wire::at(answer.header.as_ref()),
+            // An earlier try won and its answer was lost, or a resignation did not arrive. Nobody else can lead while this
+            // lease is renewed.
+            Some(own) if own.lease == lease => wire::revision(own.create_revision),
+            other => {
+                let name = other.map(|kv| String::from_utf8_lossy(&kv.value).into_owned());
+                return Ok(Err(name.unwrap_or_default()));
+            }
+        };
         let fence = Fence {
             key,
-            term: wire::at(answer.header.as_ref()),
+            term,
             lost: ended.child_token(),
         };
         let (client, own) = (Arc::clone(&self.client), fence.clone());
