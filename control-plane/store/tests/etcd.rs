@@ -12,7 +12,7 @@ use common::{
 };
 use evenkeel_store::{
     CommitError, Key, ListQuery, OpenError, Resource, Store,
-    engine::etcd::{EtcdOptions, Login},
+    engine::etcd::{EtcdOptions, Login, Retention},
 };
 
 /// Waits until a store sees what another wrote.
@@ -285,6 +285,25 @@ async fn a_full_etcd_refuses_writes_and_goes_on_reading() {
     let again = Store::open_etcd(&full, options()).await.expect("opened");
     assert_eq!(again.get(&a).expect("there").revision, at);
     again.catch_up().await.expect("nothing is missing");
+}
+
+/// Regression: compaction went by time alone, and a busy fleet used up etcd's quota between two of them.
+#[tokio::test]
+async fn many_times_the_quota_can_be_written_before_compaction_is_due_by_time() {
+    let Some(own) = Etcd::start_with("http", &["--quota-backend-bytes", "33554432"]) else {
+        return;
+    };
+    let mut etcd = options_for(own.address);
+    etcd.compaction = Some(Retention {
+        bytes: 1 << 20,
+        ..Retention::default()
+    });
+    let store = open(&etcd, &options()).await;
+    let (a, large) = (key("n", "a"), "x".repeat(100_000));
+    let mut at = created(&store, &a, "1").await;
+    for _ in 0..1_000 {
+        at = commit_one(&store, update(&a, at, &large)).await;
+    }
 }
 
 #[tokio::test]

@@ -12,7 +12,10 @@ use std::{
     time::Duration,
 };
 
-use evenkeel_store::{Store, StoreOptions, engine::etcd::EtcdOptions};
+use evenkeel_store::{
+    Store, StoreOptions,
+    engine::etcd::{EtcdOptions, Retention},
+};
 use parking_lot::{Condvar, Mutex};
 
 /// Where etcd serves that all tests of this process share; `None` when there is no etcd on this machine.
@@ -129,7 +132,10 @@ pub fn options_for(address: SocketAddr) -> EtcdOptions {
     static COUNT: AtomicUsize = AtomicUsize::new(0);
     let count = COUNT.fetch_add(1, Ordering::Relaxed);
     let mut options = EtcdOptions::new(vec![format!("http://{address}")], &format!("t{count}"));
-    options.compaction = Some(Duration::ZERO);
+    options.compaction = Some(Retention {
+        time: Duration::ZERO,
+        ..Retention::default()
+    });
     options
 }
 

@@ -1,14 +1,7 @@
 //! One watch on etcd for everything: it feeds the cache, tells writers that their changes are there, and is taken up
 //! where it stopped when it breaks.
 
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
@@ -16,68 +9,38 @@ use tonic::Status;
 
 use super::{
     client::{self, Client},
+    compaction::Compactor,
     layout::Layout,
     load,
     wire::{self, WatchCreate, WatchEvent, WatchResponse},
+    writers::Writers,
 };
 use crate::{
-    Object, Revision, StoreOptions,
+    Revision, StoreOptions,
     engine::{Applied, EngineError, Sink},
 };
 
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 /// Writes wait for the watch, so that they too are held up by so much when etcd is back.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-/// Transactions, others' among them, whose objects are kept for the writers that are under way.
-const MAX_RESULTS: usize = 16_384;
 
 /// What the feed tells the engine.
 pub struct Seen {
     pub applied: watch::Sender<Revision>,
-    /// Writers that wait for their changes, or for etcd's answer.
-    pub writers: AtomicU64,
-    /// What was applied while there were writers, by revision.
-    results: Mutex<BTreeMap<Revision, Vec<Arc<Object>>>>,
+    pub writers: Writers,
+    /// `None`: somebody else compacts.
+    pub compactor: Mutex<Option<Compactor>>,
     /// Why nothing new is seen at present.
     pub interruption: RwLock<Option<String>>,
 }
 
 impl Seen {
-    pub fn new() -> Self {
+    pub fn new(compactor: Option<Compactor>) -> Self {
         Self {
             applied: watch::Sender::new(Revision::default()),
-            writers: AtomicU64::new(0),
-            results: Mutex::default(),
+            writers: Writers::default(),
+            compactor: Mutex::new(compactor),
             interruption: RwLock::default(),
-        }
-    }
-
-    /// The objects of a transaction that was applied.
-    pub fn take(&self, revision: Revision) -> Option<Vec<Arc<Object>>> {
-        self.results.lock().remove(&revision)
-    }
-
-    /// One writer less.
-    pub fn leave(&self) {
-        if self.writers.fetch_sub(1, Ordering::AcqRel) == 1 {
-            let mut results = self.results.lock();
-            // A writer that came meanwhile needs what was seen since.
-            if self.writers.load(Ordering::Acquire) == 0 {
-                results.clear();
-            }
-        }
-    }
-
-    fn keep(&self, objects: Vec<Arc<Object>>) {
-        let mut results = self.results.lock();
-        if self.writers.load(Ordering::Acquire) == 0 {
-            return;
-        }
-        for object in objects {
-            results.entry(object.revision).or_default().push(object);
-        }
-        while results.len() > MAX_RESULTS {
-            results.pop_first();
         }
     }
 }
@@ -173,7 +136,7 @@ impl Feed {
 
     /// Whole transactions, in their order.
     fn apply(&mut self, events: Vec<WatchEvent>) {
-        let mut newest = self.at;
+        let (mut newest, mut bytes) = (self.at, 0);
         let mut changes = Vec::with_capacity(events.len());
         for event in events {
             let Some(kv) = event.kv else {
@@ -181,6 +144,7 @@ impl Feed {
             };
             let revision = wire::revision(kv.mod_revision);
             newest = newest.max(revision);
+            bytes += kv.value.len();
             if let Some(blob) = self.layout.read_blob(&kv.key) {
                 self.sink
                     .set_blob(blob, (event.kind == 0).then_some(kv.value));
@@ -199,8 +163,11 @@ impl Feed {
             }
         }
         let objects = self.sink.apply(changes);
-        self.seen.keep(objects);
+        self.seen.writers.keep(objects);
         self.pass(newest);
+        if let Some(compactor) = &mut *self.seen.compactor.lock() {
+            compactor.wrote(bytes, newest);
+        }
     }
 
     /// Nothing that is an object has changed up to here.

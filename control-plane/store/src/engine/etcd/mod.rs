@@ -6,10 +6,12 @@
 //! process that took it, and no heartbeat costs a write.
 //!
 //! `layout` says what is in etcd, `blobs` writes what is no object, `wire` and `client` speak to it, `load` reads pages, `feed` is the watch, `presence` is
-//! what hangs on this process: what it tells the others, and whether it leads them, `recency` whether the cache is behind.
+//! what hangs on this process: what it tells the others, and whether it leads them, `recency` whether the cache is behind,
+//! `writers` who waits for the watch, `compaction` when etcd forgets.
 
 mod blobs;
 mod client;
+mod compaction;
 mod feed;
 mod layout;
 mod load;
@@ -17,6 +19,7 @@ mod presence;
 mod recency;
 mod txn;
 mod wire;
+mod writers;
 
 use std::{
     fmt,
@@ -31,23 +34,29 @@ use std::{
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt as _, ready};
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::{sync::Semaphore, time::timeout};
 use tokio_util::task::AbortOnDropHandle;
 
+pub use self::compaction::Retention;
 use self::{
     client::{Client, refusal},
+    compaction::Compactor,
     feed::{Feed, Seen},
     layout::Layout,
     presence::Presence,
     recency::Recency,
     txn::{compare, culprit, head, operation},
-    wire::{Answer, Done, TxnRequest, TxnResponse},
+    wire::{Answer, TxnRequest, TxnResponse},
 };
 use super::{
     Blob, Counters, Engine, EngineError, History, Page, RangeQuery, Sink, TransactError,
     leadership::{Fence, Leadership},
 };
 use crate::{Object, Revision, StoreOptions, Write};
+
+/// Transactions that etcd has of this process at a time: enough to share its fsyncs. More would only wait there, before the renewal
+/// of the lease and before what tells the leader of heartbeats.
+const IN_FLIGHT: usize = 64;
 
 /// How etcd is reached, and what of it is ours.
 #[derive(Clone)]
@@ -63,9 +72,9 @@ pub struct EtcdOptions {
     pub login: Option<Login>,
     /// For one call, connecting included. Default 5 s.
     pub deadline: Duration,
-    /// Changes older than this are compacted away; compaction is for the whole etcd, others' prefixes included.
-    /// Default 5 min. `None`: somebody else sees to it.
-    pub compaction: Option<Duration>,
+    /// Older changes are compacted away; compaction is for the whole etcd, others' prefixes included. `None`: somebody else sees
+    /// to it.
+    pub compaction: Option<Retention>,
 }
 
 /// Without keys and passwords.
@@ -95,7 +104,7 @@ impl EtcdOptions {
             identity: None,
             login: None,
             deadline: Duration::from_secs(5),
-            compaction: Some(Duration::from_mins(5)),
+            compaction: Some(Retention::default()),
         }
     }
 }
@@ -113,19 +122,7 @@ pub struct EtcdEngine {
     closed: AtomicBool,
     transactions: AtomicU64,
     late: AtomicU64,
-    compaction: Option<Duration>,
-    /// A revision, and when it was the newest.
-    mark: Mutex<Option<(Instant, Revision)>>,
-    compacting: Mutex<Option<AbortOnDropHandle<()>>>,
-}
-
-/// Counts a writer for as long as it waits.
-struct Writer<'a>(&'a Seen);
-
-impl Drop for Writer<'_> {
-    fn drop(&mut self) {
-        self.0.leave();
-    }
+    in_flight: Semaphore,
 }
 
 impl EtcdEngine {
@@ -144,6 +141,9 @@ impl EtcdEngine {
     fn new(etcd: &EtcdOptions, options: &StoreOptions) -> Result<Self, EngineError> {
         let client = Arc::new(Client::new(etcd)?);
         let layout = Layout::new(&etcd.prefix);
+        let compactor = etcd
+            .compaction
+            .map(|retention| Compactor::new(Arc::clone(&client), retention));
         Ok(Self {
             presence: Presence::new(Arc::clone(&client), layout.clone()),
             recency: Recency::default(),
@@ -151,14 +151,12 @@ impl EtcdEngine {
             layout,
             options: options.clone(),
             deadline: etcd.deadline,
-            seen: Arc::new(Seen::new()),
+            seen: Arc::new(Seen::new(compactor)),
             feed: Mutex::default(),
             closed: AtomicBool::new(false),
             transactions: AtomicU64::new(0),
             late: AtomicU64::new(0),
-            compaction: etcd.compaction,
-            mark: Mutex::default(),
-            compacting: Mutex::default(),
+            in_flight: Semaphore::new(IN_FLIGHT),
         })
     }
 
@@ -195,11 +193,11 @@ impl EtcdEngine {
         if let Some(write) = writes.iter().find(|write| !write.may_be_made()) {
             return Err(TransactError::Conflict(write.key.clone()));
         }
-        let waiting = self.seen.writers.fetch_add(1, Ordering::AcqRel);
-        let _writer = Writer(&self.seen);
-        if waiting >= self.options.max_pending_writes as u64 {
-            return Err(EngineError::Busy.into());
-        }
+        let writer = self.seen.writers.join(self.options.max_pending_writes);
+        let writer = writer.ok_or(EngineError::Busy)?;
+        let Ok(_turn) = timeout(self.deadline, self.in_flight.acquire()).await else {
+            return Err(self.failure().unwrap_or(EngineError::Busy).into());
+        };
         let conditions: Vec<_> = writes
             .iter()
             .map(|write| (write.key.clone(), write.precondition))
@@ -253,7 +251,7 @@ impl EtcdEngine {
         self.transactions.fetch_add(1, Ordering::Relaxed);
         let revision = wire::at(answer.header.as_ref());
         self.wait_for(revision).await?;
-        self.seen.take(revision).ok_or_else(|| {
+        writer.made(revision).ok_or_else(|| {
             EngineError::failed("the write was made, and was overtaken by too many others").into()
         })
     }
@@ -308,41 +306,12 @@ impl Engine for EtcdEngine {
         ready(self.check_open()).boxed()
     }
 
-    /// Compacts to what was the newest revision when this was last done. What the cache remembers is in its memory, so
-    /// its floor does not matter.
+    /// What the cache remembers is in its memory, so its floor does not matter.
     fn compact(&self, _floor: Revision) {
-        let Some(interval) = self.compaction else {
-            return;
-        };
-        let now = (Instant::now(), *self.seen.applied.borrow());
-        let revision = {
-            let mut mark = self.mark.lock();
-            match *mark {
-                Some((at, _)) if at.elapsed() < interval => return,
-                ref mut mark => match mark.replace(now) {
-                    // Without an interval, everything but the newest goes.
-                    _ if interval.is_zero() => now.1,
-                    Some((_, revision)) => revision,
-                    None => return,
-                },
-            }
-        };
-        let client = Arc::clone(&self.client);
-        let compaction = tokio::spawn(async move {
-            let question = wire::CompactRequest {
-                revision: wire::signed(revision),
-            };
-            let done: Result<Done, _> = client.call(wire::COMPACT, question).await;
-            match done {
-                // Another replica was first.
-                Err(status) if client::is_compacted(&status) => {}
-                Err(status) => {
-                    tracing::warn!(error = %refusal(&status), "etcd cannot be compacted");
-                }
-                Ok(_) => tracing::debug!(%revision, "etcd is compacted"),
-            }
-        });
-        *self.compacting.lock() = Some(AbortOnDropHandle::new(compaction));
+        let newest = *self.seen.applied.borrow();
+        if let Some(compactor) = &mut *self.seen.compactor.lock() {
+            compactor.tick(newest);
+        }
     }
 
     fn set_blob(
@@ -376,7 +345,7 @@ impl Engine for EtcdEngine {
     fn close(&self) -> BoxFuture<'_, Result<(), EngineError>> {
         self.closed.store(true, Ordering::Release);
         drop(self.feed.lock().take());
-        drop(self.compacting.lock().take());
+        drop(self.seen.compactor.lock().take());
         async {
             self.presence.leave().await;
             Ok(())
@@ -394,7 +363,7 @@ impl Engine for EtcdEngine {
         Counters {
             transactions,
             commits: transactions,
-            pending: self.seen.writers.load(Ordering::Relaxed),
+            pending: self.seen.writers.count() as u64,
             late: self.late.load(Ordering::Relaxed),
             ..Counters::default()
         }
