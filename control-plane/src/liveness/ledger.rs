@@ -153,23 +153,26 @@ impl Ledger {
         self.charged.saturating_sub(before)
     }
 
+    /// Whether one cluster has to be called Unknown now, as of the last beat.
+    pub fn verdict(&self, cluster: &Arc<str>, knobs: &Knobs) -> Option<Overdue> {
+        let entry = self.entries.get(cluster)?;
+        let silence = self.charged.saturating_sub(entry.silent_since);
+        let age = self.charged.saturating_sub(entry.known_since);
+        let Standing { mode, ready, .. } = entry.standing;
+        Some(Overdue {
+            verdict: judge(mode, ready, silence, age, knobs)?,
+            cluster: Arc::clone(cluster),
+            silence,
+            heard: entry.heard,
+        })
+    }
+
     /// Everybody who has to be called Unknown now, as of the last beat, in the order of their names.
     pub fn overdue(&self, knobs: &Knobs) -> Vec<Overdue> {
         let mut overdue = self
             .entries
-            .iter()
-            .filter_map(|(cluster, entry)| {
-                let silence = self.charged.saturating_sub(entry.silent_since);
-                let age = self.charged.saturating_sub(entry.known_since);
-                let Standing { mode, ready, .. } = entry.standing;
-                let verdict = judge(mode, ready, silence, age, knobs)?;
-                Some(Overdue {
-                    cluster: Arc::clone(cluster),
-                    verdict,
-                    silence,
-                    heard: entry.heard,
-                })
-            })
+            .keys()
+            .filter_map(|cluster| self.verdict(cluster, knobs))
             .collect::<Vec<_>>();
         overdue.sort_by(|a, b| a.cluster.cmp(&b.cluster));
         overdue

@@ -5,6 +5,7 @@
 //!
 //! - [`verdict`]: when a cluster is Unknown (pure)
 //! - [`ledger`]: who was heard when (pure)
+//! - `docket`: verdicts that wait to be written (pure)
 //! - [`hearing`]: notes what the API server serves to agents
 //! - [`isolation`]: a replica that etcd does not answer
 //! - [`monitor`]: the loop
@@ -16,6 +17,7 @@
 
 pub mod change;
 pub mod checkpoint;
+mod docket;
 pub mod hearing;
 pub mod isolation;
 pub mod ledger;

@@ -1,7 +1,7 @@
 //! The loop: notes who was heard, judges everybody every period, writes what has to be written.
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet, VecDeque},
+    collections::{BTreeMap, HashMap, VecDeque},
     pin::Pin,
     sync::Arc,
     time::Duration,
@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     change::{self, Told},
     checkpoint,
+    docket::Docket,
     hearing::Hearing,
     ledger::{Ledger, Overdue},
     metrics::{Metrics, WriteResult},
@@ -162,9 +163,7 @@ struct Memory {
     kept: BTreeMap<String, Timestamp>,
     next_pass: Duration,
     next_checkpoint: Duration,
-    verdicts: VecDeque<Overdue>,
-    /// Verdicts that wait or are being written.
-    pending: HashSet<Arc<str>>,
+    docket: Docket,
     told: VecDeque<Told>,
     relayed: Relayed,
 }
@@ -186,8 +185,7 @@ impl Memory {
             kept,
             next_pass: now + monitor.knobs.period,
             next_checkpoint: now + CHECKPOINT,
-            verdicts: VecDeque::new(),
-            pending: HashSet::new(),
+            docket: Docket::default(),
             told: VecDeque::new(),
             relayed: Relayed::default(),
         };
@@ -227,11 +225,7 @@ impl Memory {
     }
 
     fn pass(&mut self, monitor: &Monitor, began: Duration) {
-        for overdue in self.ledger.overdue(&monitor.knobs) {
-            if self.pending.insert(Arc::clone(&overdue.cluster)) {
-                self.verdicts.push_back(overdue);
-            }
-        }
+        self.docket.fill(&self.ledger, &monitor.knobs);
         let took = monitor.stopwatch.read().saturating_sub(began);
         monitor.metrics.pass(&self.ledger.tally(), took);
     }
@@ -274,7 +268,7 @@ impl Memory {
         &mut self,
         monitor: &'a Monitor,
     ) -> Option<Pin<Box<dyn Future<Output = Done> + Send + 'a>>> {
-        if let Some(overdue) = self.verdicts.pop_front() {
+        if let Some(overdue) = self.docket.next(&self.ledger, &monitor.knobs) {
             return Some(Box::pin(monitor.say_unknown(overdue)));
         }
         let told = self.told.pop_front()?;
@@ -283,7 +277,7 @@ impl Memory {
 
     fn done(&mut self, monitor: &Monitor, done: Done) {
         if let Done::Verdict(cluster, result) = done {
-            self.pending.remove(&cluster);
+            self.docket.close(&cluster);
             monitor.metrics.written(result);
         }
     }
