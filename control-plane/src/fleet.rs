@@ -209,6 +209,8 @@ impl Fleet {
         let due = Due::default();
         let mut subscribers = self.subscribers.lock();
         due.mark_all(self.clusters.read().keys().cloned());
+        // Controllers come and go with the leadership.
+        subscribers.retain(|subscriber| !subscriber.is_abandoned());
         subscribers.push(due.clone());
         due
     }
@@ -501,5 +503,15 @@ mod tests {
         assert_eq!(places(), ["alpha in north"]);
         let (first, _) = fleet.views();
         assert!(Arc::ptr_eq(&first, &fleet.views().0));
+    }
+
+    #[test]
+    fn subscribers_of_earlier_leaderships_are_let_go() {
+        let fleet = Fleet::default();
+        let _lasting = fleet.subscribe();
+        for _ in 0..10 {
+            let _of_a_term = fleet.subscribe();
+            assert_eq!(fleet.subscribers.lock().len(), 2);
+        }
     }
 }

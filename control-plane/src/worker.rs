@@ -86,6 +86,11 @@ impl<K: Clone + Eq + Hash> Due<K> {
         self.marked.lock().is_empty()
     }
 
+    /// Whether this is the last handle: nobody would see what it marks.
+    pub fn is_abandoned(&self) -> bool {
+        Arc::strong_count(&self.marked) == 1
+    }
+
     /// Until something is marked. Only one waits at a time.
     pub async fn wait(&self) {
         self.ring.notified().await;
