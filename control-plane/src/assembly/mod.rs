@@ -24,7 +24,7 @@ use evenkeel_api::{
 use evenkeel_cloud::transport::{ProxyError, TrustError};
 use evenkeel_shared::stamps;
 use evenkeel_store::{OpenError, Resource, Store, StoreOptions, engine::EngineError};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::controllers::{Figures, Parts};
@@ -109,7 +109,7 @@ impl ControlPlane {
             address: settings.bind,
             error,
         };
-        let listener = TcpListener::bind(settings.bind).await.map_err(bind)?;
+        let listener = listen(settings.bind).map_err(bind)?;
         let address = listener.local_addr().map_err(bind)?;
         let audit = match &settings.audit {
             None => None,
@@ -288,6 +288,18 @@ impl ControlPlane {
     }
 }
 
+/// Listens with room for the agents of a whole fleet that come at once, as far as the system allows (`net.core.somaxconn`). Who
+/// finds no room is not told so, and tries again after seconds.
+fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = match address {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(u16::MAX.into())
+}
+
 /// What readiness asks for.
 #[derive(Default)]
 struct Ready {
@@ -404,4 +416,20 @@ fn server(
         log.register(&mut server.metrics_registry().lock());
     }
     server
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Regression: there was room for 128.
+    #[tokio::test]
+    async fn hundreds_can_connect_before_the_first_is_accepted() {
+        let allowed = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap_or_default();
+        let listener = listen(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = listener.local_addr().unwrap();
+        let connect = |_| std::net::TcpStream::connect_timeout(&address, Duration::from_secs(5));
+        let all = (0..allowed.trim().parse().unwrap_or(128).min(300)).map(connect);
+        all.collect::<io::Result<Vec<_>>>().unwrap();
+    }
 }
