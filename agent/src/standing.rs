@@ -41,11 +41,20 @@ impl ClusterSink {
 }
 
 impl Sink<Cluster> for ClusterSink {
+    /// A control plane that lost its store gives out the same revisions again, and a watch from one of them would never tell
+    /// that the Cluster is gone. One object costs little to list.
+    const RESUMES: bool = false;
+
     async fn take(&mut self, event: Event<Cluster>) {
         match event {
             Event::Restart => self.listed = false,
-            Event::Listed(cluster) | Event::Changed(cluster) => {
+            // Whatever its revision: that of an etcd out of a snapshot has gone back.
+            Event::Listed(cluster) => {
                 self.listed = true;
+                self.standing
+                    .send_modify(|standing| standing.cluster = Arc::new(cluster));
+            }
+            Event::Changed(cluster) => {
                 self.standing
                     .send_if_modified(|standing| newer(standing, cluster));
             }

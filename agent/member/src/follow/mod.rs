@@ -53,6 +53,9 @@ pub enum Event<T> {
 
 /// Takes the events, in order. It may wait: the stream waits with it.
 pub trait Sink<T>: Send {
+    /// Whether a watch goes on where the last one ended. If not, each begins with a list.
+    const RESUMES: bool = true;
+
     fn take(&mut self, event: Event<T>) -> impl Future<Output = ()> + Send;
     /// The other side does not answer, or refuses. Called once per try.
     fn trouble(&mut self, failure: &Failure);
@@ -125,11 +128,13 @@ struct Follower {
 
 impl Follower {
     /// Lists if need be, then watches until the watch ends.
-    async fn run<T: DeserializeOwned + Send>(
+    async fn run<T: DeserializeOwned + Send, S: Sink<T>>(
         &mut self,
-        sink: &mut impl Sink<T>,
+        sink: &mut S,
     ) -> Result<(), Failure> {
-        let version = if let Some(version) = &self.version {
+        let version = if S::RESUMES
+            && let Some(version) = &self.version
+        {
             version.clone()
         } else {
             let version = self.list(sink).await?;
