@@ -114,7 +114,12 @@ async fn what_the_cloud_changes_is_taken_over_whatever_it_is() {
         ),
     ] {
         let ground = Ground::new().await;
-        let mut desk = Desk::new(&Office::new(), &ground, provider, config(provider, "c")).await;
+        let mut config = config(provider, "c");
+        if provider == Provider::Eks {
+            // An empty list would leave them to the cloud, and stay as it is written.
+            config["securityGroups"] = json!(["sg-1"]);
+        }
+        let mut desk = Desk::new(&Office::new(), &ground, provider, config).await;
         desk.settle("created").await;
         let value = match provider {
             Provider::Eks => json!(["sg-9"]),

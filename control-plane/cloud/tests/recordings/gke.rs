@@ -173,8 +173,8 @@ async fn clusters_are_decoded_without_loss() {
     );
 }
 
-/// What the recordings hold of [`CLUSTER`] and [`POOL`].
-const MEMBERS: (usize, usize) = (54, 127);
+/// What the recordings hold of [`CLUSTER`] and [`POOL`], without the pools of Autopilot.
+const MEMBERS: (usize, usize) = (54, 42);
 
 fn labels() -> Operation {
     let path = Path::default().field("labels").key("test_label");
