@@ -35,10 +35,9 @@ pub fn read<'de, T: Deserialize<'de>>(
     root: &str,
 ) -> Result<Reading<T>, FieldError> {
     let dropped = RefCell::new(Vec::new());
-    let path = RefCell::new(Vec::new());
     let reader = Reader {
         value,
-        path: &path,
+        trail: &Trail::Top,
         dropped: &dropped,
     };
     match T::deserialize(reader) {
@@ -127,31 +126,54 @@ impl de::Error for Problem {
     }
 }
 
+/// The way to a value, on the stack: every field of every write is passed, and hardly any has to be named.
+enum Trail<'r> {
+    Top,
+    Field(&'r Self, &'r str),
+    Index(&'r Self, usize),
+}
+
+impl Trail<'_> {
+    fn steps(&self) -> Vec<Step> {
+        let (above, last) = match *self {
+            Self::Top => return Vec::new(),
+            Self::Field(above, name) => (above, Step::Field(name.to_owned())),
+            Self::Index(above, index) => (above, Step::Index(index)),
+        };
+        let mut steps = above.steps();
+        steps.push(last);
+        steps
+    }
+}
+
 #[derive(Clone, Copy)]
 struct Reader<'de, 'r> {
     value: &'de Value,
-    path: &'r RefCell<Vec<Step>>,
+    trail: &'r Trail<'r>,
     dropped: &'r RefCell<Vec<Vec<Step>>>,
 }
 
 impl<'de> Reader<'de, '_> {
-    fn into<T>(
+    /// Reads what lies one step further down.
+    fn below<S: DeserializeSeed<'de>>(
         self,
         value: &'de Value,
-        step: Step,
-        read: impl FnOnce(Self) -> Result<T, Problem>,
-    ) -> Result<T, Problem> {
-        self.path.borrow_mut().push(step);
-        let result = read(Self { value, ..self }).map_err(|problem| Problem {
-            at: problem.at.or_else(|| Some(self.path.borrow().clone())),
+        trail: &Trail<'_>,
+        seed: S,
+    ) -> Result<S::Value, Problem> {
+        let reader = Reader {
+            value,
+            trail,
+            dropped: self.dropped,
+        };
+        seed.deserialize(reader).map_err(|problem| Problem {
+            at: problem.at.or_else(|| Some(trail.steps())),
             text: problem.text,
-        });
-        self.path.borrow_mut().pop();
-        result
+        })
     }
 
     fn drop_here(self) {
-        self.dropped.borrow_mut().push(self.path.borrow().clone());
+        self.dropped.borrow_mut().push(self.trail.steps());
     }
 }
 
@@ -235,8 +257,8 @@ impl<'de> SeqAccess<'de> for Items<'de, '_> {
         let Some((index, item)) = self.items.next() else {
             return Ok(None);
         };
-        let read = |reader| seed.deserialize(reader);
-        self.reader.into(item, Step::Index(index), read).map(Some)
+        let trail = Trail::Index(self.reader.trail, index);
+        self.reader.below(item, &trail, seed).map(Some)
     }
 }
 
@@ -266,8 +288,8 @@ impl<'de> MapAccess<'de> for Fields<'de, '_> {
         let Some((name, value)) = self.value.take() else {
             return Err(de::Error::custom("a value without its name"));
         };
-        let read = |reader| seed.deserialize(reader);
-        self.reader.into(value, Step::Field(name.to_owned()), read)
+        let trail = Trail::Field(self.reader.trail, name);
+        self.reader.below(value, &trail, seed)
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use evenkeel_api::{
     failure::Failure,
     kind::{Kind, RequestContext, Strategy},
+    object::meta::same_but,
 };
 use evenkeel_shared::{field::FieldError, names};
 use serde_json::Value;
@@ -13,7 +14,7 @@ use super::{
     builtin,
     column::{age, shown},
     faults::{Faults, Place},
-    look::{drop_field, text},
+    look::{drop_field, items, text},
 };
 
 /// Lease.
@@ -76,23 +77,22 @@ impl Strategy for Lease {
 
     /// A renewal changes `spec.renewTime`, and with it the times in managedFields, and nothing else.
     fn is_volatile(&self, new: &Value, old: &Value) -> bool {
-        text(new, "/metadata/namespace") == names::CLUSTER_NAMESPACE
-            && without_renewal(new) == without_renewal(old)
+        text(new, "/metadata/namespace") == names::CLUSTER_NAMESPACE && is_renewal(new, old)
     }
 }
 
-fn without_renewal(lease: &Value) -> Value {
-    let mut lease = lease.clone();
-    if let Some(spec) = lease.get_mut("spec") {
-        drop_field(spec, "renewTime");
-    }
-    if let Some(metadata) = lease.get_mut("metadata") {
-        drop_field(metadata, "resourceVersion");
-        for entry in super::look::each(metadata, "managedFields") {
-            drop_field(entry, "time");
-        }
-    }
-    lease
+/// Whether two states of a lease differ in nothing but what a renewal changes.
+fn is_renewal(new: &Value, old: &Value) -> bool {
+    let [owners, before] = [new, old].map(|lease| items(lease, "/metadata/managedFields"));
+    same_but(new, old, &["metadata", "spec"])
+        && same_but(&new["spec"], &old["spec"], &["renewTime"])
+        && same_but(
+            &new["metadata"],
+            &old["metadata"],
+            &["resourceVersion", "managedFields"],
+        )
+        && owners.len() == before.len()
+        && std::iter::zip(owners, before).all(|(new, old)| same_but(new, old, &["time"]))
 }
 
 #[cfg(test)]

@@ -4,7 +4,19 @@ use serde_json::{Map, Value};
 
 /// What is at a pointer; `null` when nothing is.
 pub fn at<'a>(object: &'a Value, pointer: &str) -> &'a Value {
-    object.pointer(pointer).unwrap_or(&Value::Null)
+    // The library copies every step twice, for escapes that hardly any pointer has.
+    let found = match pointer.strip_prefix('/') {
+        Some(steps) if !steps.contains('~') => {
+            steps
+                .split('/')
+                .try_fold(object, |value, step| match value {
+                    Value::Array(items) => items.get(step.parse::<usize>().ok()?),
+                    _ => value.get(step),
+                })
+        }
+        _ => object.pointer(pointer),
+    };
+    found.unwrap_or(&Value::Null)
 }
 
 /// The text at a pointer; empty when there is none.

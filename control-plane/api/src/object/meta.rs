@@ -135,3 +135,13 @@ pub fn drop_empty(object: &mut Value) {
     }
     metadata.remove("selfLink");
 }
+
+/// Whether two values differ in at most these fields, which either may lack.
+pub fn same_but(new: &Value, old: &Value, but: &[&str]) -> bool {
+    let (Value::Object(new), Value::Object(old)) = (new, old) else {
+        return new == old;
+    };
+    // Maps are sorted by key.
+    let counts = |(field, _): &(&String, &Value)| !but.contains(&field.as_str());
+    new.iter().filter(counts).eq(old.iter().filter(counts))
+}

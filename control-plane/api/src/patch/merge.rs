@@ -22,16 +22,13 @@ pub fn parse(text: &[u8]) -> Result<Value, PatchError> {
 /// Merges `patch` into `object`: objects by key, null deletes, everything else replaces; fields of null in the elements of a
 /// new list are left out, as the reference server does. Only what the patch leaves of the object is copied.
 pub fn apply(object: &Value, patch: Value) -> Value {
-    let patch = match patch {
-        Value::Object(patch) => patch,
-        Value::Array(items) => {
-            let items = items.into_iter().map(|item| apply(&Value::Null, item));
-            return items.collect();
+    let (fields, patch) = match (object, patch) {
+        (Value::Object(fields), Value::Object(patch)) => (fields, patch),
+        (_, mut new) => {
+            drop_nulls(&mut new);
+            return new;
         }
-        other => return other,
     };
-    let none = Map::new();
-    let fields = object.as_object().unwrap_or(&none);
     let mut out = fields
         .iter()
         .filter(|(name, _)| !patch.contains_key(*name))
@@ -45,6 +42,17 @@ pub fn apply(object: &Value, patch: Value) -> Value {
         out.insert(name, merged);
     }
     Value::Object(out)
+}
+
+fn drop_nulls(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(drop_nulls),
+        Value::Object(fields) => fields.retain(|_, value| {
+            drop_nulls(value);
+            !value.is_null()
+        }),
+        _ => {}
+    }
 }
 
 #[cfg(test)]

@@ -2,12 +2,13 @@
 //! the text.
 
 use std::{
-    collections::HashSet,
+    borrow::Cow,
+    collections::BTreeSet,
     fmt::{self, Write as _},
 };
 
 use serde::{
-    Deserializer,
+    Deserialize, Deserializer,
     de::{DeserializeSeed, MapAccess, SeqAccess, Visitor},
 };
 use serde_json::{Map, Value};
@@ -90,6 +91,11 @@ impl Scan {
     }
 }
 
+/// A key, which is copied only if it has escapes.
+#[derive(Deserialize)]
+#[serde(transparent)]
+struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
+
 /// The value at the path of the scan.
 struct Below<'s> {
     scan: &'s mut Scan,
@@ -111,19 +117,17 @@ impl<'de> Visitor<'de> for Below<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        let mut seen = HashSet::new();
-        while let Some(key) = map.next_key::<String>()? {
+        let mut seen = BTreeSet::new();
+        while let Some(Key(key)) = map.next_key()? {
             let length = self.scan.path.len();
             if length > 0 {
                 self.scan.path.push('.');
             }
             self.scan.path.push_str(&key);
-            let again = seen.contains(&key);
-            self.scan.field(again);
-            if !again {
-                seen.insert(key);
-            } else if self.scan.keys.len() < NAMED {
-                self.scan.keys.push(key);
+            let again = seen.replace(key);
+            self.scan.field(again.is_some());
+            if self.scan.keys.len() < NAMED {
+                self.scan.keys.extend(again.map(Cow::into_owned));
             }
             map.next_value_seed(Below {
                 scan: &mut *self.scan,

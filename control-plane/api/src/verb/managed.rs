@@ -37,17 +37,21 @@ pub(crate) fn track(call: &Call, options: &WriteOptions, old: Option<&Value>, ne
     if let Some(old) = old
         && is_known(old, &manager)
     {
-        let sent = new
-            .get_mut("metadata")
-            .and_then(Value::as_object_mut)
-            .and_then(|metadata| metadata.remove("managedFields"));
-        meta::copy(new, old, "managedFields");
+        // What a patch left as it was need not be copied.
+        let differs = meta::list(new, "managedFields") != meta::list(old, "managedFields");
+        let sent = differs.then(|| {
+            let metadata = new.get_mut("metadata").and_then(Value::as_object_mut);
+            let sent = metadata.and_then(|metadata| metadata.remove("managedFields"));
+            meta::copy(new, old, "managedFields");
+            sent
+        });
         if call.kind.strategy.is_volatile(new, old) {
             return;
         }
         match sent {
-            Some(sent) => meta::set(new, "managedFields", sent),
-            None => meta::remove(new, "managedFields"),
+            Some(Some(sent)) => meta::set(new, "managedFields", sent),
+            Some(None) => meta::remove(new, "managedFields"),
+            None => {}
         }
     }
     let old = old.map_or_else(|| Cow::Owned(blank(call)), Cow::Borrowed);

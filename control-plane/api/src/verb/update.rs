@@ -314,16 +314,23 @@ fn status_alone(new: &mut Value, old: &Value, kept: Option<&[&str]>) {
     let (Some(fields), Some(before)) = (new.as_object_mut(), old.as_object()) else {
         return;
     };
-    let sent = fields.remove("metadata").unwrap_or_default();
     fields.retain(|name, _| name == "status" || before.contains_key(name));
+    let mut sent = None;
     for (name, value) in before {
-        if name != "status" {
-            fields.insert(name.clone(), value.clone());
+        // Nearly always all of it is as it was, and comparing costs less than copying.
+        if name != "status" && fields.get(name) != Some(value) {
+            let replaced = fields.insert(name.clone(), value.clone());
+            if name == "metadata" {
+                sent = Some(replaced.unwrap_or_default());
+            }
         }
     }
     if fields.get("status").is_some_and(Value::is_null) {
         fields.remove("status");
     }
+    let Some(sent) = sent else {
+        return;
+    };
     let sent = sent.as_object();
     let mut pass = |name: &str| match sent.and_then(|sent| sent.get(name)) {
         Some(value) => meta::set(new, name, value.clone()),

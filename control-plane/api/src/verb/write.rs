@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use evenkeel_store::{Change, CommitError, Key, Object, Precondition, Revision, Write};
 use http::StatusCode;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::{Answer, Call, Shown, read};
 use crate::{
@@ -319,37 +319,11 @@ pub(crate) enum Attempt {
 
 /// Whether two states differ in nothing but the times of their managedFields.
 fn is_same(new: &Value, old: &Value) -> bool {
-    let parts = |object| match (Value::as_object(object), meta::metadata(object)) {
-        (Some(fields), Some(metadata)) => Some((fields, metadata)),
-        _ => None,
-    };
-    let (Some((new_fields, new_metadata)), Some((old_fields, old_metadata))) =
-        (parts(new), parts(old))
-    else {
-        return new == old;
-    };
-    let (new_entries, old_entries) = (
-        meta::list(new, "managedFields"),
-        meta::list(old, "managedFields"),
-    );
-    same_but(new_fields, old_fields, "metadata")
-        && same_but(new_metadata, old_metadata, "managedFields")
-        && new_entries.len() == old_entries.len()
-        && new_entries.iter().zip(old_entries).all(|(new, old)| {
-            match (new.as_object(), old.as_object()) {
-                (Some(new), Some(old)) => same_untimed(new, old),
-                _ => new == old,
-            }
-        })
-}
-
-/// Whether two entries of managedFields differ in at most their times, which either may lack.
-fn same_untimed(new: &Map<String, Value>, old: &Map<String, Value>) -> bool {
-    let told = |entry: &Map<String, Value>| entry.len() - usize::from(entry.contains_key("time"));
-    told(new) == told(old)
-        && new
-            .iter()
-            .all(|(field, value)| field == "time" || old.get(field) == Some(value))
+    let [owners, before] = [new, old].map(|object| meta::list(object, "managedFields"));
+    meta::same_but(new, old, &["metadata"])
+        && meta::same_but(&new["metadata"], &old["metadata"], &["managedFields"])
+        && owners.len() == before.len()
+        && std::iter::zip(owners, before).all(|(new, old)| meta::same_but(new, old, &["time"]))
 }
 
 /// Whether nobody has changed an object through another replica meanwhile.
@@ -358,15 +332,6 @@ async fn is_newest(server: &Server, object: &Object) -> Result<bool, Failure> {
     store.catch_up().await.map_err(not_committed)?;
     let standing = store.get(&object.key);
     Ok(standing.is_some_and(|standing| standing.revision == object.revision))
-}
-
-/// Whether two maps differ in at most the value of one field.
-fn same_but(new: &Map<String, Value>, old: &Map<String, Value>, but: &str) -> bool {
-    new.len() == old.len()
-        && new.iter().all(|(field, value)| match old.get(field) {
-            Some(before) => field == but || value == before,
-            None => false,
-        })
 }
 
 /// Stores the next state of an object, or deletes it when that is the state in which nothing holds it any more.

@@ -1,5 +1,7 @@
 //! Candidates, and the order that they are preferred in.
 
+use std::cmp::Reverse;
+
 use crate::fleet::ClusterView;
 
 /// A cluster that passed all filters.
@@ -17,13 +19,9 @@ pub struct Candidate<'a> {
 
 /// Puts the preferred first: the affinity's own before overflow, then by score, by room, and by name.
 pub fn sort(candidates: &mut [Candidate<'_>]) {
-    candidates.sort_by(|a, b| {
-        a.tier
-            .cmp(&b.tier)
-            .then(b.score.cmp(&a.score))
-            .then(b.available.cmp(&a.available))
-            .then_with(|| a.cluster.name.cmp(&b.cluster.name))
-    });
+    // They come in the order of their names, which makes the first sort one pass; the second one is stable, and compares no text.
+    candidates.sort_by(|a, b| a.cluster.name.cmp(&b.cluster.name));
+    candidates.sort_by_key(|one| (one.tier, Reverse(one.score), Reverse(one.available)));
 }
 
 /// What the chosen clusters must hold.

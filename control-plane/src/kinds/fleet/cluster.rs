@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 use super::{
     fleet_kind,
-    typed::{mistyped, prune, prune_fields},
+    typed::{check_status, mistyped, prune, prune_fields},
 };
 use crate::kinds::{
     column::custom,
@@ -198,14 +198,13 @@ impl Strategy for Clusters {
                 ));
             }
         }
-        if let Some(status) = object.get("status")
-            && let Err(error) = read::read::<ClusterStatus>(status, "status")
-        {
-            errors.extend(mistyped::<ClusterSpec, ClusterStatus>(
-                object, "status", error,
-            ));
-        }
+        errors.extend(check_status::<ClusterSpec, ClusterStatus>(object));
         errors
+    }
+
+    /// A write of the status leaves the spec as it was stored.
+    fn check_part(&self, _: &str, new: &Value, _: &Value, errors: &mut Vec<FieldError>) {
+        errors.extend(check_status::<ClusterSpec, ClusterStatus>(new));
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {

@@ -1,6 +1,8 @@
 //! Kinds whose spec and status are types of the protocol: unknown fields are pruned, wrong types named with their
 //! place, defaults filled in, rules checked.
 
+use std::marker::PhantomData;
+
 use evenkeel_api::{definition::Schema, kind::Strategy};
 use evenkeel_placement::{spread, unsupported};
 use evenkeel_shared::{
@@ -19,8 +21,6 @@ use serde_json::{Value, json};
 
 use crate::kinds::look::{at, fill, text};
 
-type Parse<T> = fn(&Value) -> Result<T, FieldError>;
-
 /// A kind with a spec of type `S`, and a status of type `T` where it has one.
 pub struct Typed<S, T = ()> {
     /// Fills in what the client left out of the spec.
@@ -29,8 +29,8 @@ pub struct Typed<S, T = ()> {
     pub validate: fn(&S, &str) -> Vec<FieldError>,
     /// What a spec asks for in vain.
     pub warn: Option<fn(&S) -> Vec<String>>,
-    /// Reads the status, where there is one.
-    pub status: Option<Parse<T>>,
+    /// Whether it has a status.
+    pub status: Option<PhantomData<T>>,
 }
 
 impl<S, T> Clone for Typed<S, T> {
@@ -46,7 +46,7 @@ pub const WORK: Typed<WorkSpec, WorkStatus> = Typed {
     default: |_| {},
     validate: |spec, _| validate::work(spec),
     warn: None,
-    status: Some(parse),
+    status: Some(PhantomData),
 };
 
 /// Both kinds of bindings.
@@ -58,7 +58,7 @@ pub const BINDING: Typed<ResourceBindingSpec, ResourceBindingStatus> = Typed {
     },
     validate: |spec, _| validate::binding(spec),
     warn: None,
-    status: Some(parse),
+    status: Some(PhantomData),
 };
 
 /// Both kinds of propagation policies.
@@ -89,7 +89,7 @@ pub const REBALANCER: Typed<RebalancerSpec, RebalancerStatus> = Typed {
     default: |_| {},
     validate: |spec, _| rebalancer(spec),
     warn: None,
-    status: Some(parse),
+    status: Some(PhantomData),
 };
 
 fn rebalancer(spec: &RebalancerSpec) -> Vec<FieldError> {
@@ -216,10 +216,6 @@ fn placement(spec: &mut Value) {
     }
 }
 
-fn parse<T: DeserializeOwned>(status: &Value) -> Result<T, FieldError> {
-    read::read(status, "status").map(|reading| reading.value)
-}
-
 /// Drops what the type does not know, and gives the paths of what was there. What does not have the type stays, for
 /// validation to name.
 pub fn prune<T: DeserializeOwned>(object: &mut Value, field: &str) -> Vec<String> {
@@ -274,6 +270,13 @@ pub fn mistyped<S: Shape, T: Shape>(
     }
 }
 
+/// What is wrong with the status of an object, if it has one.
+pub fn check_status<S: Shape, T: Shape + DeserializeOwned>(object: &Value) -> Vec<FieldError> {
+    let read = |status| read::read::<T>(status, "status").err();
+    let error = object.get("status").and_then(read);
+    error.map_or_else(Vec::new, |error| mistyped::<S, T>(object, "status", error))
+}
+
 impl<S, T> Strategy for Typed<S, T>
 where
     S: DeserializeOwned + Shape + Send + Sync + 'static,
@@ -312,12 +315,15 @@ where
             }
             Err(error) => errors.extend(mistyped::<S, T>(object, "spec", error)),
         }
-        if let (Some(parse), Some(status)) = (self.status, object.get("status"))
-            && let Err(error) = parse(status)
-        {
-            errors.extend(mistyped::<S, T>(object, "status", error));
+        if self.status.is_some() {
+            errors.extend(check_status::<S, T>(object));
         }
         errors
+    }
+
+    /// The one part that these kinds have is the status, which leaves the spec as it was stored.
+    fn check_part(&self, _: &str, new: &Value, _: &Value, errors: &mut Vec<FieldError>) {
+        errors.extend(check_status::<S, T>(new));
     }
 
     fn warnings(&self, new: &Value, _: Option<&Value>) -> Vec<String> {
