@@ -20,6 +20,8 @@ use crate::{
     wire::Endpoint,
 };
 
+const PROGRAM: &str = "evenkeel-control-plane";
+
 /// How long a start may take, on a busy machine too.
 pub const START: Duration = Duration::from_secs(30);
 
@@ -121,7 +123,7 @@ impl ControlPlane {
         timings: Timings,
         extra: &[&str],
     ) -> Self {
-        Self::launch(None, variables, timings, extra).await
+        Self::launch(program(PROGRAM), None, variables, timings, extra).await
     }
 
     /// The same on a machine of its own.
@@ -131,10 +133,22 @@ impl ControlPlane {
         timings: Timings,
         extra: &[&str],
     ) -> Self {
-        Self::launch(Some(machine), variables, timings, extra).await
+        Self::launch(program(PROGRAM), Some(machine), variables, timings, extra).await
+    }
+
+    /// One of the release whose programs are in the folder `EVENKEEL_PREVIOUS_BIN_DIR`; of this build where none is named. Whenever
+    /// it is started again it is of this build.
+    pub async fn start_previous(timings: Timings, extra: &[&str]) -> Self {
+        let previous = std::env::var_os("EVENKEEL_PREVIOUS_BIN_DIR");
+        let program = previous.map_or_else(
+            || program(PROGRAM),
+            |folder| Path::new(&folder).join(PROGRAM),
+        );
+        Self::launch(program, None, Vec::new(), timings, extra).await
     }
 
     async fn launch(
+        program: PathBuf,
         machine: Option<Machine>,
         variables: Vec<(String, String)>,
         timings: Timings,
@@ -150,7 +164,14 @@ impl ControlPlane {
             .into_iter()
             .chain(extra.iter().map(ToString::to_string))
             .collect::<Vec<_>>();
-        let process = spawn(folder.path(), machine.as_ref(), address, &extra, &variables);
+        let process = spawn(
+            &program,
+            folder.path(),
+            machine.as_ref(),
+            address,
+            &extra,
+            &variables,
+        );
         let mut this = Self {
             process,
             folder,
@@ -213,6 +234,7 @@ impl ControlPlane {
     pub fn launch_again(&mut self) {
         self.process.kill();
         self.process = spawn(
+            &program(PROGRAM),
             self.folder.path(),
             self.machine.as_ref(),
             self.address,
@@ -297,7 +319,7 @@ impl ControlPlane {
 
     /// Runs a command of the control plane's program against its data folder, and gives what it printed.
     pub fn command(&self, arguments: &[&str]) -> String {
-        let mut command = Command::new(program("evenkeel-control-plane"));
+        let mut command = Command::new(program(PROGRAM));
         command
             .args(arguments)
             .arg("--data-dir")
@@ -412,13 +434,13 @@ impl ControlPlane {
 }
 
 fn spawn(
+    program: &Path,
     folder: &Path,
     machine: Option<&Machine>,
     address: SocketAddr,
     extra: &[String],
     variables: &[(String, String)],
 ) -> Process {
-    let program = program("evenkeel-control-plane");
     let mut command = match machine {
         Some(machine) => machine.command(program),
         None => Command::new(program),

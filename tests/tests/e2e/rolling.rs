@@ -1,4 +1,5 @@
-//! An upgrade: three replicas are restarted one after the other, while clients and agents go on.
+//! An upgrade: three replicas are restarted one after the other, while clients and agents go on. With
+//! `EVENKEEL_PREVIOUS_BIN_DIR` they begin as another release, which serves beside this one until the first round is over.
 
 use std::{
     sync::{
@@ -100,7 +101,7 @@ async fn no_request_fails_beyond_a_retry_while_replicas_restart_one_after_the_ot
     let Some(etcd) = Etcd::start() else { return };
     let mut replicas = Vec::new();
     for _ in 0..REPLICAS {
-        replicas.push(ControlPlane::start_with(Timings::SHORT, &[&etcd.flag()]).await);
+        replicas.push(ControlPlane::start_previous(Timings::SHORT, &[&etcd.flag()]).await);
     }
     let servers: Vec<_> = replicas
         .iter()
