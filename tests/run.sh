@@ -94,9 +94,21 @@ format() { cargo fmt --all --check; }
 
 lint() { cargo clippy --locked --workspace --all-targets -- -D warnings; }
 
+# tool NAME: sees to it that `cargo NAME` is there. Its speed does not matter, and that of its build does.
+tool() {
+    cargo "$1" --version >/dev/null 2>&1 || CARGO_PROFILE_DEV_DEBUG=false cargo install --quiet --locked --debug "cargo-$1"
+}
+
+# Takes cargo-deny ready-made where conda-forge is at hand: building it takes minutes.
+packaged_deny() {
+    local folder=${XDG_CACHE_HOME:-$HOME/.cache}/evenkeel-tests/deny
+    export PATH="$PATH:$folder/bin"
+    cargo deny --version >/dev/null 2>&1 && return
+    command -v micromamba >/dev/null && micromamba create -q -y -p "$folder" -c conda-forge cargo-deny >/dev/null
+}
+
 licences() {
-    # Its speed does not matter, and that of its build does.
-    if ! cargo deny --version >/dev/null 2>&1 && ! cargo install --quiet --locked --debug cargo-deny; then
+    if ! packaged_deny && ! tool deny; then
         loud "no cargo-deny, and it cannot be installed: licences, bans and advisories are NOT checked"
         return
     fi
@@ -167,28 +179,28 @@ moto() {
         cargo test --locked --workspace --test hosted -- --ignored
 }
 
-# The parsers that face the network, by libFuzzer for a short time each; their stable pass is among the tests.
+# The parsers that face the network, by libFuzzer for a minute each. Without a sanitizer: they have no unsafe code, and it would
+# take a nightly toolchain, a longer build and most of the minute.
 fuzz() {
-    if ! rustup toolchain list 2>/dev/null | grep -q ^nightly; then
-        loud "no nightly toolchain: the fuzz targets run as property tests only"
-        return
-    fi
-    if ! cargo fuzz --version >/dev/null 2>&1 && ! cargo +stable install --quiet cargo-fuzz; then
+    command -v c++ >/dev/null || apt g++ || true
+    if ! tool fuzz; then
         loud "no cargo-fuzz, and it cannot be installed: the fuzz targets run as property tests only"
         return
     fi
-    cargo +nightly fuzz build --fuzz-dir tests/fuzz
-    export -f fuzz_one
+    fuzzer build
+    export -f fuzzer fuzz_one
     export work
     # One worker has one core: as many targets at a time as there are cores.
     cargo fuzz list --fuzz-dir tests/fuzz | xargs -P "$(nproc)" -I{} bash -c 'fuzz_one "$1"' fuzz {}
 }
 
+fuzzer() { cargo fuzz "$1" --fuzz-dir tests/fuzz --sanitizer none --codegen-units 16 "${@:2}"; }
+
 # fuzz_one TARGET: tells in one line how it went, or everything when it found something.
 fuzz_one() {
     local target=$1 seconds=${EVENKEEL_FUZZ_SECONDS:-60} log="$work/fuzz-$1.log"
     mkdir -p "tests/fuzz/corpus/$target" "tests/fuzz/seeds/$target"
-    if cargo +nightly fuzz run --fuzz-dir tests/fuzz "$target" "tests/fuzz/corpus/$target" "tests/fuzz/seeds/$target" -- \
+    if fuzzer run "$target" "tests/fuzz/corpus/$target" "tests/fuzz/seeds/$target" -- \
         -max_total_time="$seconds" -timeout=10 -max_len=8192 -verbosity=0 -print_final_stats=1 >"$log" 2>&1; then
         printf 'fuzz %-20s %s runs in %s s, nothing found\n' "$target" \
             "$(sed -n 's/.*number_of_executed_units: *//p' "$log")" "$seconds"
