@@ -116,7 +116,16 @@ async fn lists_are_ordered_by_path_bytes_scoped_and_paged() {
             after: Some(after.into()),
             ..ListQuery::default()
         };
-        let table: [(&str, &Scope, ListQuery, &[&str]); 11] = [
+        let unspaced = |name| Scope::object(&Key::new(Resource::new("", "podsx"), None, name));
+        let table: [(&str, &Scope, ListQuery, &[&str]); 14] = [
+            (
+                "of no namespace",
+                &unspaced("x"),
+                ListQuery::default(),
+                &["x"],
+            ),
+            ("behind that", &unspaced("x"), after("x"), &[]),
+            ("not there", &unspaced("w"), ListQuery::default(), &[]),
             (
                 "all",
                 &scope,

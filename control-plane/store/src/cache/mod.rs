@@ -417,16 +417,20 @@ impl Contents {
         scope: &'a Scope,
         after: Option<&str>,
     ) -> impl Iterator<Item = &'a Arc<Object>> + 'a {
-        // One object has its place; everything else is a range.
-        let range = match (&scope.namespace, &scope.name) {
-            (Some(namespace), Some(name)) => {
-                let path = format!("{namespace}/{name}");
+        let objects = self.objects.get(&scope.resource);
+        let first = || objects?.values().next();
+        // One object has its place, and each agent asks for its own Cluster; everything else is a range.
+        let path = scope.name.as_ref().and_then(|name| match &scope.namespace {
+            Some(namespace) => Some(format!("{namespace}/{name}")),
+            None => first()?.key.namespace().is_none().then(|| name.to_string()),
+        });
+        let range = match path {
+            Some(path) => {
                 let behind = after.is_none_or(|after| path.as_str() > after);
                 behind.then(|| (Bound::Included(path.clone()), Bound::Included(path)))
             }
-            (namespace, _) => range_of(namespace.as_deref(), after),
+            None => range_of(scope.namespace.as_deref(), after),
         };
-        let objects = self.objects.get(&scope.resource);
         objects
             .zip(range)
             .into_iter()
