@@ -114,6 +114,8 @@ pub struct Fleet {
     clusters: RwLock<BTreeMap<Arc<str>, Arc<Summary>>>,
     /// What placement sees of them, from the first that asks until one of them changes. Locked after `clusters`.
     views: Mutex<Option<Views>>,
+    /// See [`census`](Self::census): from the first that asks until more than the room of one changes. Locked after `clusters`.
+    census: Mutex<Option<(usize, usize)>>,
     /// Counts what may have brought room, changed with the clusters themselves.
     changes: AtomicU64,
     subscribers: Mutex<Vec<Due<Arc<str>>>>,
@@ -167,20 +169,17 @@ impl Fleet {
         let judged = clusters
             .values()
             .filter(|summary| !summary.terminating && summary.readiness() != Ready::Never);
-        judged.fold((0, 0), |(ready, all), summary| {
-            let is_ready = summary.readiness() == Ready::True;
-            (ready + usize::from(is_ready), all + 1)
+        *self.census.lock().get_or_insert_with(|| {
+            judged.fold((0, 0), |(ready, all), summary| {
+                let is_ready = summary.readiness() == Ready::True;
+                (ready + usize::from(is_ready), all + 1)
+            })
         })
     }
 
-    /// The clusters that turned Ready within that time, with what is left of it.
-    pub fn returned(&self, within: Duration) -> Vec<(Arc<str>, Duration)> {
-        let mut turned = self.turned.lock();
-        turned.retain(|_, at| at.elapsed() < within);
-        turned
-            .iter()
-            .map(|(name, at)| (Arc::clone(name), within.saturating_sub(at.elapsed())))
-            .collect()
+    /// When a cluster last turned Ready, if that was seen.
+    pub fn turned(&self, name: &str) -> Option<Instant> {
+        self.turned.lock().get(name).copied()
     }
 
     /// Changes of what clusters have room for. They move nothing that has a place; who waits for room looks again.
@@ -308,6 +307,9 @@ impl Fleet {
                 one.view.resources != summary.view.resources
                     || one.view.topology != summary.view.topology
             });
+            if !is_alike {
+                *self.census.lock() = None;
+            }
             if !is_alike || room_differs {
                 self.changes.fetch_add(1, Ordering::AcqRel);
             }
@@ -333,9 +335,11 @@ impl Fleet {
 
     fn remove(&self, name: &str) {
         self.reported.lock().remove(name);
+        self.turned.lock().remove(name);
         let removed = {
             let mut clusters = self.clusters.write();
             *self.views.lock() = None;
+            *self.census.lock() = None;
             clusters.remove_entry(name)
         };
         if let Some((name, _)) = removed {
@@ -513,5 +517,24 @@ mod tests {
             let _of_a_term = fleet.subscribe();
             assert_eq!(fleet.subscribers.lock().len(), 2);
         }
+    }
+
+    #[test]
+    fn the_census_is_that_of_now() {
+        let fleet = Fleet::default();
+        for (name, status, census) in [
+            ("a", "True", (1, 1)),
+            ("b", "True", (2, 2)),
+            ("a", "Unknown", (1, 2)),
+        ] {
+            let ready = json!({"type": "Ready", "status": status, "reason": "", "message": "",
+                "lastTransitionTime": "2026-01-01T00:00:00Z"});
+            let cluster = json!({"metadata": {"name": name}, "status": {"conditions": [ready]}});
+            let summary = fleet.summarize(cluster.to_string().as_bytes());
+            fleet.take(&name.into(), Some(summary.expect("a cluster")));
+            assert_eq!(fleet.census(), census);
+        }
+        fleet.remove("b");
+        assert_eq!(fleet.census(), (0, 1));
     }
 }

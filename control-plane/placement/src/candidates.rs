@@ -167,7 +167,8 @@ pub fn candidates<'a>(
     mut rejects: impl FnMut(&'a ClusterView, &Rejection),
 ) -> (Vec<(&'a ClusterView, u32)>, BTreeMap<Rejection, usize>) {
     let mut known = Known::new(workload);
-    let mut fit = Vec::new();
+    let fleet = fleet.into_iter();
+    let mut fit = Vec::with_capacity(fleet.size_hint().0);
     let mut rejected = BTreeMap::new();
     for cluster in fleet {
         let tier = (0..).zip(tiers).find(|(_, affinity)| {

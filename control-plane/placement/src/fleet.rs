@@ -14,7 +14,10 @@ use evenkeel_shared::{
 };
 use k8s_openapi::api::core::v1::Taint;
 
-use crate::{capacity, topology::Topology};
+use crate::{
+    capacity::{self, Amounts},
+    topology::Topology,
+};
 
 /// The kinds that a cluster serves, as `(group/version, Kind)`. Clusters of one make share one set.
 pub type Apis = BTreeSet<(String, String)>;
@@ -26,9 +29,9 @@ pub struct Resources {
     pub models: Arc<[ResourceModel]>,
     /// What is allocatable and neither allocated nor about to be, over all nodes, by name: thousandths of a CPU, and
     /// units of everything else.
-    pub(crate) free: Box<[(Box<str>, i64)]>,
+    pub(crate) free: Amounts,
     /// What pods need that are on no node yet, in the same units; mostly nothing.
-    pub(crate) pending: Box<[(Box<str>, i64)]>,
+    pub(crate) pending: Amounts,
     /// How many more pods its nodes take.
     pub(crate) pods: i64,
     /// Its nodes by size.
@@ -43,14 +46,14 @@ impl Resources {
             let free = used.iter().fold(amount, |free, used| {
                 free.minus(used.get(name).copied().unwrap_or_default())
             });
-            (name.as_str().into(), capacity::units(name, free))
+            (name.as_str(), capacity::units(name, free))
         });
         let pods = |list: &ResourceList| list.get(capacity::PODS).map_or(0, Quantity::value);
         let taken = pods(&summary.allocated).saturating_add(pods(&summary.allocating));
         let pending = summary
             .allocating
             .iter()
-            .map(|(name, &amount)| (name.as_str().into(), capacity::units(name, amount)))
+            .map(|(name, &amount)| (name.as_str(), capacity::units(name, amount)))
             .filter(|(_, amount)| *amount != 0);
         Self {
             models,

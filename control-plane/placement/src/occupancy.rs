@@ -25,11 +25,14 @@ pub const OLDER: i64 = 2;
 /// Seconds after which replicas that nobody has seen are given up.
 pub const LONGEST: i64 = 600;
 
+/// What every decision looks up for every cluster.
+pub type ByCluster<T> = HashMap<Arc<str>, T, foldhash::fast::RandomState>;
+
 /// What other workloads mean for one that is to be placed.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Others {
     /// Room that was given to them and is in no report yet, by cluster.
-    pub taken: Arc<HashMap<Arc<str>, Taken>>,
+    pub taken: Arc<ByCluster<Taken>>,
     /// The workload's own replicas that were seen and are in no report yet, by cluster.
     pub unreported: BTreeMap<Arc<str>, i64>,
     /// The clusters that all workloads have that it wants to be together with. `None`: there are none.
@@ -123,7 +126,7 @@ pub struct Held {
 pub struct Occupancy<K> {
     held: HashMap<K, Held>,
     /// The sums of all shares.
-    taken: Arc<HashMap<Arc<str>, Taken>>,
+    taken: Arc<ByCluster<Taken>>,
     members: HashMap<Group, BTreeSet<K>>,
     settled: i64,
     freed: u64,
@@ -319,7 +322,9 @@ impl<K: Clone + Eq + Hash + Ord> Occupancy<K> {
             let requirements = held.requirements.as_ref();
             held.shares.retain(|cluster, share| {
                 let before = share.counted;
-                share.settle(now, reported(cluster));
+                // A report can tell nothing new of replicas that nobody has seen.
+                let reported = (share.seen != before).then(|| reported(cluster));
+                share.settle(now, reported.flatten());
                 if share.counted != before {
                     let replicas = before - share.counted;
                     freed.push((Arc::clone(cluster), requirements.cloned(), replicas));

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use evenkeel_api::{kind::Kind, local::Client};
 use evenkeel_store::Key;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::{
     Gate, Knobs, Situation,
@@ -71,17 +72,20 @@ impl Guard {
         (Situation { rules, gate }, again)
     }
 
-    /// The clusters whose reports are not to be believed yet.
-    pub fn returned(&self) -> Returned {
-        let seconds = |left: Duration| i64::try_from(left.as_secs()).unwrap_or(i64::MAX).max(1);
-        let left = self.knobs.settling.saturating_sub(self.stopwatch.read());
-        let clusters = self.fleet.returned(self.knobs.settling);
+    /// Those of these clusters whose reports are not to be believed yet.
+    pub fn returned<'a>(&self, clusters: impl Iterator<Item = &'a String>) -> Returned {
+        let left = |passed: Duration| {
+            let left = self.knobs.settling.saturating_sub(passed);
+            (!left.is_zero()).then(|| i64::try_from(left.as_secs()).unwrap_or(i64::MAX).max(1))
+        };
+        let now = Instant::now();
+        let clusters = clusters.filter_map(|name| {
+            let left = left(now.saturating_duration_since(self.fleet.turned(name)?))?;
+            Some((name.clone(), left))
+        });
         Returned {
-            all: (!left.is_zero()).then(|| seconds(left)),
-            clusters: clusters
-                .into_iter()
-                .map(|(name, left)| (name.to_string(), seconds(left)))
-                .collect(),
+            all: left(self.stopwatch.read()),
+            clusters: clusters.collect(),
         }
     }
 

@@ -3,6 +3,7 @@
 //! Where nodes are reported by size ([`models`]) the replicas are put on them one by one, so that free space in bits is
 //! not counted as one; else the sums decide. A cluster that reports nothing has no room.
 
+mod amounts;
 pub mod models;
 
 use std::collections::BTreeMap;
@@ -14,12 +15,14 @@ use evenkeel_shared::{
 };
 
 use crate::fleet::Resources;
+pub(crate) use amounts::Amounts;
 use models::{Fits, Models};
 
 /// What one replica, or a set of components, needs: thousandths of a CPU, and units of everything else.
 pub(crate) type Needs<'a> = BTreeMap<&'a str, i64>;
 
 const CPU: &str = "cpu";
+const MEMORY: &str = "memory";
 pub(crate) const PODS: &str = "pods";
 
 /// What one replica needs, read once for all the clusters that it is held against.
@@ -66,7 +69,7 @@ pub fn room(resources: Option<&Resources>, replica: &mut Replica<'_>) -> i64 {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Taken {
     pods: i64,
-    amounts: BTreeMap<Box<str>, i64>,
+    amounts: Amounts,
 }
 
 impl Taken {
@@ -75,13 +78,9 @@ impl Taken {
         self.pods = self.pods.saturating_add(replicas);
         for (&name, &amount) in replica.needs.iter().flatten() {
             let more = amount.saturating_mul(replicas);
-            if let Some(taken) = self.amounts.get_mut(name) {
-                *taken = taken.saturating_add(more);
-            } else {
-                self.amounts.insert(name.into(), more);
-            }
+            let all = self.amounts.get(name).unwrap_or(0).saturating_add(more);
+            self.amounts.set(name, (all != 0).then_some(all));
         }
-        self.amounts.retain(|_, amount| *amount != 0);
     }
 
     /// How many pods it is.
@@ -110,13 +109,13 @@ pub fn left(
     if taken.is_none() && resources.pending.is_empty() {
         return room;
     }
-    let free = |name: &str| amount_of(&resources.free, name);
-    let taken_of = |name: &str| taken?.amounts.get(name).copied();
+    let free = |name: &str| resources.free.get(name);
+    let taken_of = |name: &str| taken?.amounts.get(name);
     let pods = resources.pods.saturating_sub(taken.map_or(0, Taken::pods));
     // Where nodes are reported by size it is not known on which ones it will be: it takes the place of as many replicas
     // as it would by the sums. So do pods that have no node yet: the sizes are of what is free without them.
     let fewer = if !resources.pending.is_empty() && models::are_given(resources) {
-        let pending = |name: &str| amount_of(&resources.pending, name).unwrap_or(0);
+        let pending = |name: &str| resources.pending.get(name).unwrap_or(0);
         displaced(
             needs,
             |name| Some(free(name)?.saturating_add(pending(name))),
@@ -139,11 +138,6 @@ fn displaced(
         Some((free.max(0) / amount) - (free.saturating_sub(taken(name)).max(0) / amount))
     };
     needs.iter().filter_map(fewer).max().unwrap_or(0)
-}
-
-fn amount_of(amounts: &[(Box<str>, i64)], name: &str) -> Option<i64> {
-    let (_, amount) = amounts.iter().find(|(known, _)| **known == *name)?;
-    Some(*amount)
 }
 
 /// Sets of components, each in its number, that the cluster could take in addition.
@@ -195,8 +189,7 @@ pub(crate) fn units(name: &str, amount: Quantity) -> i64 {
 }
 
 fn by_sums(resources: &Resources, needs: &Needs<'_>) -> i64 {
-    let fits =
-        |(&name, &amount): (&&str, &i64)| Some(amount_of(&resources.free, name)?.max(0) / amount);
+    let fits = |(&name, &amount): (&&str, &i64)| Some(resources.free.get(name)?.max(0) / amount);
     needs
         .iter()
         .map(|need| fits(need).unwrap_or(0))

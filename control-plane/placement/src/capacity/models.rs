@@ -90,10 +90,17 @@ impl Fits {
             self.0.len() - 1
         });
         let each = &self.0[place].1;
-        let counts = resources.nodes.iter().filter(|count| count.count > 0);
+        let counts = resources.nodes.iter().enumerate();
         counts
-            .filter_map(|count| {
-                let size = models.iter().position(|model| model.grade == count.grade)?;
+            .filter(|(_, count)| count.count > 0)
+            .filter_map(|(at, count)| {
+                let is_it = |model: &ResourceModel| model.grade == count.grade;
+                // Agents report them in the order of the sizes.
+                let size = if models.get(at).is_some_and(is_it) {
+                    at
+                } else {
+                    models.iter().position(is_it)?
+                };
                 Some(each[size].saturating_mul(count.count))
             })
             .fold(0, i64::saturating_add)

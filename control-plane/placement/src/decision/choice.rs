@@ -149,7 +149,7 @@ impl<'a> Chosen<'a> {
         };
         let constraints = &placement.spread_constraints;
         let holds = |one: &Candidate<'_>| own(one.cluster).is_some();
-        let standing = if asked.fresh || constraints.is_empty() {
+        let standing = if asked.fresh || constraints.is_empty() || demand.previous.is_empty() {
             None
         } else {
             extend(&candidates, constraints, need, holds)

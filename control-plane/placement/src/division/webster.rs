@@ -82,10 +82,13 @@ fn skip_ahead(parties: &mut [Party<'_>], seats: i64) -> i64 {
     let mut exceeds = 0.0;
     for _ in 0..64 {
         let middle = f64::midpoint(fits, exceeds);
-        if count(middle) <= seats {
-            fits = middle;
-        } else {
+        let Ok(left) = usize::try_from(seats - count(middle)) else {
             exceeds = middle;
+            continue;
+        };
+        fits = middle;
+        if left <= parties.len() {
+            break;
         }
     }
     let mut given = 0;

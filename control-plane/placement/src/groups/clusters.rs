@@ -1,5 +1,7 @@
 //! A number of clusters, with or without the room for a number of replicas.
 
+use std::borrow::Cow;
+
 use super::{
     order::{Candidate, Limits, Need},
     select::SelectError,
@@ -25,7 +27,7 @@ pub fn choose<'a>(
     let Need::Shares(replicas) = need else {
         return Ok(chosen);
     };
-    let mut rest = rest.to_vec();
+    let mut rest = Cow::Borrowed(rest);
     let mut room = room(&chosen);
     for at in (0..chosen.len()).rev() {
         if room >= replicas {
@@ -39,7 +41,7 @@ pub fn choose<'a>(
             && rest[other].available > chosen[at].available
         {
             room = room - chosen[at].available + rest[other].available;
-            std::mem::swap(&mut chosen[at], &mut rest[other]);
+            std::mem::swap(&mut chosen[at], &mut rest.to_mut()[other]);
         }
     }
     if room < replicas {

@@ -19,8 +19,8 @@ pub struct Candidate<'a> {
 
 /// Puts the preferred first: the affinity's own before overflow, then by score, by room, and by name.
 pub fn sort(candidates: &mut [Candidate<'_>]) {
-    // They come in the order of their names, which makes the first sort one pass; the second one is stable, and compares no text.
-    candidates.sort_by(|a, b| a.cluster.name.cmp(&b.cluster.name));
+    // They mostly come in the order of their names, which makes the first sort one pass; the second one is stable.
+    candidates.sort_unstable_by(|a, b| a.cluster.name.cmp(&b.cluster.name));
     candidates.sort_by_key(|one| (one.tier, Reverse(one.score), Reverse(one.available)));
 }
 

@@ -57,7 +57,7 @@ fn room_that_others_were_given_is_not_given_twice() {
     let mut taken = Taken::default();
     taken.add(&Replica::default(), 6);
     let others = Others {
-        taken: Arc::new([("a".into(), taken)].into()),
+        taken: Arc::new([("a".into(), taken)].into_iter().collect()),
         ..Others::default()
     };
     let alone = decide(Asked::of(&binding), &fleet);

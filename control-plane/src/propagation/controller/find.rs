@@ -70,6 +70,8 @@ impl Controller {
         let priority = claim.as_ref().map(|claim| self.priority(claim));
         let required_by = self.required_by(key, binding.as_ref())?;
         let works = self.works(namespace, &place)?;
+        // Clusters without a Work have reported nothing of it.
+        let returned = self.guard.returned(works.keys());
         let (fleet, changes) = self.fleet.views();
         Ok(Found {
             template,
@@ -85,7 +87,7 @@ impl Controller {
                 required_by,
                 works,
                 binding,
-                returned: self.guard.returned(),
+                returned,
                 defaults: Arc::clone(&self.defaults),
                 served,
                 ..Snapshot::default()

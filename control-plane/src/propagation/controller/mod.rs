@@ -314,8 +314,19 @@ async fn all_of<F>(steps: Vec<Step>, take: impl FnMut(Step) -> F) -> Result<(), 
 where
     F: Future<Output = Result<(), Failure>>,
 {
-    let outcomes = futures::stream::iter(steps).map(take);
-    let outcomes = outcomes.buffer_unordered(WRITES).collect::<Vec<_>>().await;
+    // Others get the processor between two: hundreds of Works for each of many templates would hold up requests for a second.
+    let steps =
+        futures::stream::iter(steps.into_iter().enumerate()).then(|(at, step)| async move {
+            if at > 0 {
+                tokio::task::yield_now().await;
+            }
+            step
+        });
+    let outcomes = steps
+        .map(take)
+        .buffer_unordered(WRITES)
+        .collect::<Vec<_>>()
+        .await;
     outcomes.into_iter().collect()
 }
 

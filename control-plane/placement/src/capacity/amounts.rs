@@ -1,0 +1,84 @@
+//! Amounts of resources by their names.
+
+use super::{CPU, MEMORY};
+
+/// Thousandths of a CPU, and units of everything else. Every decision asks every cluster for the first two: they lie in place, and
+/// are found without following a pointer.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Amounts {
+    cpu: Option<i64>,
+    memory: Option<i64>,
+    /// Sorted by name.
+    others: Vec<(Box<str>, i64)>,
+}
+
+impl Amounts {
+    pub fn get(&self, name: &str) -> Option<i64> {
+        match name {
+            CPU => self.cpu,
+            MEMORY => self.memory,
+            _ => self.place(name).ok().map(|at| self.others[at].1),
+        }
+    }
+
+    /// `None` takes the name away.
+    pub fn set(&mut self, name: &str, amount: Option<i64>) {
+        match name {
+            CPU => self.cpu = amount,
+            MEMORY => self.memory = amount,
+            _ => match (self.place(name), amount) {
+                (Ok(at), Some(amount)) => self.others[at].1 = amount,
+                (Ok(at), None) => drop(self.others.remove(at)),
+                (Err(at), Some(amount)) => self.others.insert(at, (name.into(), amount)),
+                (Err(_), None) => {}
+            },
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.cpu.is_none() && self.memory.is_none() && self.others.is_empty()
+    }
+
+    fn place(&self, name: &str) -> Result<usize, usize> {
+        self.others
+            .binary_search_by(|(known, _)| (**known).cmp(name))
+    }
+}
+
+impl<'a> FromIterator<(&'a str, i64)> for Amounts {
+    fn from_iter<I: IntoIterator<Item = (&'a str, i64)>>(all: I) -> Self {
+        let mut amounts = Self::default();
+        for (name, amount) in all {
+            amounts.set(name, Some(amount));
+        }
+        amounts.others.shrink_to_fit();
+        amounts
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn amounts_are_a_map(changes in prop::collection::vec((0..5_usize, any::<Option<i64>>()), 0..20)) {
+            let names = [CPU, MEMORY, "pods", "example.com/gpu", "ephemeral-storage"];
+            let (mut amounts, mut model) = (Amounts::default(), BTreeMap::new());
+            for (at, amount) in changes {
+                amounts.set(names[at], amount);
+                model.remove(names[at]);
+                model.extend(amount.map(|amount| (names[at], amount)));
+            }
+            for name in names {
+                prop_assert_eq!(amounts.get(name), model.get(name).copied());
+            }
+            prop_assert_eq!(amounts.is_empty(), model.is_empty());
+            prop_assert_eq!(amounts, model.into_iter().collect::<Amounts>());
+        }
+    }
+}
