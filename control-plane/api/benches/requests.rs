@@ -45,6 +45,18 @@ async fn send(server: &Arc<Server>, method: &str, path: &str, type_: &str, body:
         .to_bytes()
 }
 
+/// Reads a list as a connection does, a piece at a time: how many bytes it has.
+async fn list(server: &Arc<Server>, path: &str) -> usize {
+    let request = Request::get(path).body(Full::new(Bytes::new()));
+    let response = server.answer(request.expect("a request")).await;
+    assert_eq!(response.status(), StatusCode::OK, "{path}");
+    let (mut body, mut bytes) = (response.into_body(), 0);
+    while let Some(frame) = body.frame().await {
+        bytes += frame.expect("a piece").data_ref().map_or(0, Bytes::len);
+    }
+    bytes
+}
+
 async fn put(server: &Arc<Server>, method: &str, path: &str, body: &Value) -> Value {
     let text = Bytes::from(body.to_string());
     let answer = send(server, method, path, "application/json", text).await;
@@ -188,31 +200,25 @@ fn reads(criterion: &mut Criterion) {
             send(&server, "GET", path, "application/json", Bytes::new())
         });
     });
-    let bytes = runtime
-        .block_on(send(&server, "GET", MAPS, "application/json", Bytes::new()))
-        .len();
+    let bytes = runtime.block_on(list(&server, MAPS));
     let mut group = criterion.benchmark_group("lists");
     group.throughput(Throughput::Bytes(bytes as u64));
     group.bench_function("list 10,000 objects (1 kB each)", |bencher| {
-        bencher
-            .to_async(&runtime)
-            .iter(|| send(&server, "GET", MAPS, "application/json", Bytes::new()));
+        bencher.to_async(&runtime).iter(|| list(&server, MAPS));
     });
     group.finish();
-    criterion.bench_function("list 500 of 10,000 objects, a page", |bencher| {
-        let path = format!("{MAPS}?limit=500");
-        bencher.to_async(&runtime).iter(|| {
-            let (server, path) = (Arc::clone(&server), path.clone());
-            async move { send(&server, "GET", &path, "application/json", Bytes::new()).await }
+    for (name, query) in [
+        ("list 500 of 10,000 objects, a page", "limit=500"),
+        (
+            "list 5,000 of 10,000 objects by label",
+            "labelSelector=half%3D1",
+        ),
+    ] {
+        let path = format!("{MAPS}?{query}");
+        criterion.bench_function(name, |bencher| {
+            bencher.to_async(&runtime).iter(|| list(&server, &path));
         });
-    });
-    criterion.bench_function("list 5,000 of 10,000 objects by label", |bencher| {
-        let path = format!("{MAPS}?labelSelector=half%3D1");
-        bencher.to_async(&runtime).iter(|| {
-            let (server, path) = (Arc::clone(&server), path.clone());
-            async move { send(&server, "GET", &path, "application/json", Bytes::new()).await }
-        });
-    });
+    }
 }
 
 /// A Deployment as charts have it: two containers with ports, environment, resources and probes.

@@ -21,34 +21,40 @@ fn is_empty(value: &Value) -> bool {
 }
 
 fn fields_of(message: MessageId, object: &mut Map<String, Value>, root: bool, stored: bool) {
-    for (name, field) in Table::get().fields(message) {
-        if root && name == "metadata" {
+    let table = Table::get();
+    let counts = |name: &str| !root || name != "metadata";
+    // An object has few of its type's fields, and nothing is added to those that are plain values.
+    for (name, value) in object.iter_mut() {
+        if !(value.is_array() || value.is_object()) || !counts(name) {
             continue;
         }
-        let is_kept = matches!(field.count, Count::KeptList | Count::KeptMap);
-        match (object.get_mut(name), field.form) {
-            (Some(value), _) if stored && is_kept && is_empty(value) => *value = Value::Null,
-            (Some(value), Form::Message(of)) => match (field.count, value) {
-                (Count::Map | Count::KeptMap, Value::Object(entries)) => {
-                    entries
-                        .values_mut()
-                        .for_each(|value| struct_of(of, value, stored));
-                }
-                (_, Value::Array(items)) => items
-                    .iter_mut()
-                    .for_each(|item| struct_of(of, item, stored)),
-                (_, value) => struct_of(of, value, stored),
-            },
-            (Some(_), _) => {}
-            (None, form) => match field.count {
-                Count::Kept | Count::Written => {
-                    object.insert(name.into(), zero(form));
-                }
-                Count::KeptList | Count::KeptMap | Count::Nullable => {
-                    object.insert(name.into(), Value::Null);
-                }
-                Count::One | Count::Optional | Count::List | Count::Map => {}
-            },
+        let Some(field) = table.named(message, name) else {
+            continue;
+        };
+        match (field.count, field.form, value) {
+            (Count::KeptList | Count::KeptMap, _, value) if stored && is_empty(value) => {
+                *value = Value::Null;
+            }
+            (Count::Map | Count::KeptMap, Form::Message(of), Value::Object(entries)) => {
+                entries
+                    .values_mut()
+                    .for_each(|value| struct_of(of, value, stored));
+            }
+            (_, Form::Message(of), Value::Array(items)) => items
+                .iter_mut()
+                .for_each(|item| struct_of(of, item, stored)),
+            (_, Form::Message(of), value) => struct_of(of, value, stored),
+            _ => {}
+        }
+    }
+    for (name, field) in table.fields(message) {
+        let form = match field.count {
+            Count::Kept | Count::Written => Some(field.form),
+            Count::KeptList | Count::KeptMap | Count::Nullable => None,
+            Count::One | Count::Optional | Count::List | Count::Map => continue,
+        };
+        if counts(name) && !object.contains_key(name) {
+            object.insert(name.into(), form.map_or(Value::Null, zero));
         }
     }
 }

@@ -3,7 +3,7 @@
 //! Every stored object begins `{"apiVersion":"…","kind":"…","metadata":{`. So the items of a list of a built-in kind,
 //! which carry neither, are a slice of the stored bytes, and an object in another version differs in its head alone.
 
-use std::sync::Arc;
+use std::{cell::Cell, sync::Arc};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use evenkeel_store::{Attributes, Body, Object, Resource};
@@ -34,8 +34,17 @@ pub fn encode(object: &Value, kind: &Kind) -> Body {
     }
 }
 
+thread_local! {
+    /// Where objects are encoded. Growing a new buffer for each, and cutting it to size, costs more than one copy.
+    static SCRATCH: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
+
+/// A thread keeps no larger one.
+const LARGEST_SCRATCH: usize = 64 * 1024;
+
 fn encode_as(object: &Value, kind: &Kind, head: &str) -> Body {
-    let mut json = Vec::with_capacity(512);
+    let mut json = SCRATCH.take();
+    json.clear();
     json.extend_from_slice(head.as_bytes());
     json.extend_from_slice(b"\"metadata\":{");
     let version_at = json.len();
@@ -52,9 +61,12 @@ fn encode_as(object: &Value, kind: &Kind, head: &str) -> Body {
         }
     }
     json.push(b'}');
-    json.shrink_to_fit();
+    let exact = json.clone();
+    if json.capacity() <= LARGEST_SCRATCH {
+        SCRATCH.set(json);
+    }
     Body {
-        json,
+        json: exact,
         version_at,
         attributes: attributes(object, kind),
     }

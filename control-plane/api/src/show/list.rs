@@ -20,6 +20,8 @@ pub(crate) struct ListBytes {
     /// `Some`: items of a custom kind, which carry version and kind, in this version. Items of a built-in kind do not.
     item_head: Option<String>,
     length: u64,
+    /// Used again when the last piece has been sent.
+    buffer: BytesMut,
 }
 
 impl ListBytes {
@@ -59,6 +61,7 @@ impl ListBytes {
             tail: Some(tail.into()),
             objects: page.objects.into_iter(),
             first: true,
+            buffer: BytesMut::new(),
             item_head,
         }
     }
@@ -70,7 +73,13 @@ impl ListBytes {
 
     /// The next piece.
     pub fn next_chunk(&mut self) -> Option<Bytes> {
-        let mut chunk = BytesMut::new();
+        let chunk = &mut self.buffer;
+        // With room for the object that makes it full.
+        chunk.reserve(
+            usize::try_from(self.length)
+                .unwrap_or(usize::MAX)
+                .min(CHUNK + CHUNK / 4),
+        );
         if let Some(head) = self.head.take() {
             chunk.put_slice(&head);
         }
@@ -83,7 +92,7 @@ impl ListBytes {
                 chunk.put_u8(b',');
             }
             self.first = false;
-            put_item(&mut chunk, &object, self.item_head.as_deref());
+            put_item(chunk, &object, self.item_head.as_deref());
         }
         if self.objects.as_slice().is_empty()
             && let Some(tail) = self.tail.take()
@@ -91,7 +100,7 @@ impl ListBytes {
             chunk.put_slice(&tail);
         }
         self.length = self.length.saturating_sub(chunk.len() as u64);
-        (!chunk.is_empty()).then(|| chunk.freeze())
+        (!chunk.is_empty()).then(|| chunk.split().freeze())
     }
 
     /// All that is left, at once.
