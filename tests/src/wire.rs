@@ -8,6 +8,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use rustls::pki_types::ServerName;
+use serde::Serialize;
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -151,8 +152,8 @@ impl Endpoint {
     }
 }
 
-fn encode(body: &Value) -> Bytes {
-    body.to_string().into()
+fn encode(body: &impl Serialize) -> Bytes {
+    serde_json::to_vec(body).expect("JSON").into()
 }
 
 impl Connection {
@@ -171,7 +172,11 @@ impl Connection {
     }
 
     /// A merge patch.
-    pub async fn patch(&mut self, path: &str, body: &Value) -> Result<Answer, WireError> {
+    pub async fn patch(
+        &mut self,
+        path: &str,
+        body: &(impl Serialize + Sync),
+    ) -> Result<Answer, WireError> {
         self.send(
             Method::PATCH,
             path,

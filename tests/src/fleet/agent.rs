@@ -7,7 +7,6 @@ use evenkeel_agent::Trouble;
 use http::{Method, StatusCode};
 use http_body_util::BodyExt;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use tokio::{sync::watch, time::Instant};
 
 use super::{objects, way::Way};
@@ -252,7 +251,7 @@ impl Heart {
         connection: &mut Connection,
         what: &str,
         path: &str,
-        body: &Value,
+        body: &(impl Serialize + Sync),
     ) -> Result<Told, WireError> {
         let counts = *self.fleet.stage.borrow() == Stage::Measure;
         let start = Instant::now();

@@ -1,7 +1,10 @@
 //! The bodies that agents send, with the sizes of real ones.
 
+use std::{collections::BTreeMap, sync::LazyLock};
+
 use jiff::Timestamp;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::{Value, json, value::RawValue};
 
 use crate::member::workload::second;
 
@@ -36,11 +39,8 @@ pub fn renewal(now: Timestamp) -> Value {
     json!({"spec": {"renewTime": micro(now)}})
 }
 
-/// A whole status: version, some 150 enabled kinds, conditions and summaries, 7 kB in all. `round` moves the sums, as
-/// pods that come and go do.
-pub fn status(since: Timestamp, round: u64) -> Value {
-    let since = second(since);
-    let condition = |type_: &str, reason: &str, message: &str| json!({"type": type_, "status": "True", "reason": reason, "message": message, "lastTransitionTime": since});
+/// What every member serves. Most of a status, and encoded once: the agents share two processors with what they measure.
+static SERVED: LazyLock<Box<RawValue>> = LazyLock::new(|| {
     let groups = [
         ("v1", 16),
         ("apps/v1", 5),
@@ -61,9 +61,25 @@ pub fn status(since: Timestamp, round: u64) -> Value {
         });
         json!({"groupVersion": version, "resources": kinds.collect::<Vec<_>>()})
     });
+    serde_json::value::to_raw_value(&enablements).expect("JSON")
+});
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Status {
+    api_enablements: &'static RawValue,
+    #[serde(flatten)]
+    rest: Value,
+}
+
+/// A whole status: version, some 150 enabled kinds, conditions and summaries, 7 kB in all. `round` moves the sums, as
+/// pods that come and go do.
+pub fn status(since: Timestamp, round: u64) -> impl Serialize + Send + Sync {
+    let since = second(since);
+    let condition = |type_: &str, reason: &str, message: &str| json!({"type": type_, "status": "True", "reason": reason, "message": message, "lastTransitionTime": since});
     let sums = |cpu: u64, memory: u64, pods: u64| json!({"cpu": format!("{cpu}m"), "memory": format!("{memory}Mi"), "pods": pods.to_string()});
-    json!({"status": {
-        "kubernetesVersion": "v1.36.2", "apiEnablements": enablements,
+    let rest = json!({
+        "kubernetesVersion": "v1.36.2",
         "conditions": [
             condition("CompleteAPIEnablements", "Complete", "all API groups were discovered"),
             condition("Ready", "ClusterReady", "cluster is healthy and ready to accept workloads"),
@@ -74,7 +90,14 @@ pub fn status(since: Timestamp, round: u64) -> Value {
             "allocating": sums(round % 7 * 100, round % 7 * 128, round % 7),
             "allocatableModelings": (0..9).map(|grade| json!({"grade": grade, "count": (round + grade) % 20})).collect::<Vec<_>>(),
         },
-    }})
+    });
+    BTreeMap::from([(
+        "status",
+        Status {
+            api_enablements: &SERVED,
+            rest,
+        },
+    )])
 }
 
 #[cfg(test)]
@@ -84,8 +107,9 @@ mod tests {
     #[test]
     fn a_status_is_as_large_as_a_real_one_and_changes_every_round() {
         let since = Timestamp::UNIX_EPOCH;
-        let size = status(since, 1).to_string().len();
+        let text = |round| serde_json::to_string(&status(since, round)).unwrap();
+        let size = text(1).len();
         assert!((6_500..8_500).contains(&size), "{size} bytes");
-        assert_ne!(status(since, 1), status(since, 2));
+        assert_ne!(text(1), text(2));
     }
 }

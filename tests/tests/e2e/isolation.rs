@@ -243,6 +243,7 @@ async fn an_agent_can_do_what_is_its_own() {
         assert_eq!(answer.code, StatusCode::OK, "{path}: {}", answer.text());
     }
     let status = evenkeel_tests::fleet::objects::status(evenkeel_tests::clock::now(), 1);
+    let status = serde_json::to_value(status).unwrap();
     let answer = connection
         .patch(&format!("{CLUSTERS}/alpha/status"), &status)
         .await
