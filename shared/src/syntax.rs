@@ -60,7 +60,7 @@ pub fn letter_label(text: &str) -> Option<String> {
             .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-');
     let mut why = Vec::new();
     if text.len() > MAX_LABEL {
-        why.push(format!("must be no more than {} characters", MAX_LABEL));
+        why.push(format!("must be no more than {MAX_LABEL} characters"));
     }
     if !is_label && why.is_empty() {
         why.push("a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an alphabetic character, and end with an alphanumeric character (e.g. 'my-name',  or 'abc-123', regex used for validation is '[a-z]([-a-z0-9]*[a-z0-9])?')".to_owned());

@@ -89,7 +89,7 @@ impl Policy {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum Claimed {
     /// A policy, as it takes effect.
-    By(Claim),
+    By(Box<Claim>),
     /// The policy of this name, which cannot be read.
     Unread(String),
     /// Nobody.
@@ -145,6 +145,6 @@ impl Follower<Policy> {
         if let Some(standing) = standing {
             binding::defer(&mut claim, template, standing);
         }
-        Claimed::By(claim)
+        Claimed::By(Box::new(claim))
     }
 }

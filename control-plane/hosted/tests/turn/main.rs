@@ -481,12 +481,13 @@ fn a_cluster_may_be_replaced_while_an_operation_runs() {
 /// would have gone with the object.
 #[test]
 fn what_was_asked_for_in_vain_makes_nothing_ours() {
+    type Case = fn(&Shared);
     let later = |world: &Shared, time: &str| {
         let mut world = world.0.lock();
         world.upstream = Some(there());
         world.now = time.parse().expect("a time");
     };
-    let table: [(&str, fn(&Shared)); 2] = [
+    let table: [(_, Case); 2] = [
         ("the process was away for long", |_| {}),
         ("the next request was refused", |world| {
             world.refuse(Class::Invalid);

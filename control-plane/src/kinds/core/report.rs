@@ -173,7 +173,7 @@ fn addresses(status: &Value, at: Place<'_>, faults: &mut Faults) {
     for field in ["podIPs", "hostIPs"] {
         let (all, at) = (&status[field], at.field(field));
         each(all, at, |address, at| {
-            faults.address(at, word(&address["ip"]))
+            faults.address(at, word(&address["ip"]));
         });
         let families = list(all)
             .iter()

@@ -227,14 +227,14 @@ fn profile(at: Place<'_>) -> String {
 /// Whether an AppArmor profile is the one that an annotation names.
 fn is_profile(profile: &Value, annotation: &str) -> bool {
     let (type_, local) = (word(&profile["type"]), &profile["localhostProfile"]);
-    match annotation.strip_prefix("localhost/") {
-        Some(name) => type_ == "Localhost" && local == name,
-        None => {
-            let known = [
-                ("runtime/default", "RuntimeDefault"),
-                ("unconfined", "Unconfined"),
-            ];
-            known.contains(&(annotation, type_))
+    match annotation {
+        "runtime/default" => type_ == "RuntimeDefault",
+        "unconfined" => type_ == "Unconfined",
+        _ => {
+            type_ == "Localhost"
+                && annotation
+                    .strip_prefix("localhost/")
+                    .is_some_and(|name| local == name)
         }
     }
 }

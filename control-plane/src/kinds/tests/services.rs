@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use super::{context, kind};
 
 /// A Service as it is stored.
-fn created(spec: Value) -> Value {
+fn created(spec: &Value) -> Value {
     let (kind, mut object) = (kind("Service"), json!({"spec": spec}));
     kind.strategy.default(&mut object);
     kind.strategy
@@ -36,10 +36,10 @@ fn patched(old: &Value, patch: &Value) -> (Value, Vec<String>) {
 #[test]
 fn an_address_stays_and_so_does_that_there_is_one() {
     let ports = json!([{"port": 80}]);
-    let plain = created(json!({"ports": ports}));
-    let headless = created(json!({"ports": ports, "clusterIP": "None", "selector": {"a": "b"}}));
-    let named = created(json!({"type": "ExternalName", "externalName": "a.b"}));
-    let fixed = created(json!({"ports": ports, "clusterIP": "10.0.0.7"}));
+    let plain = created(&json!({"ports": ports}));
+    let headless = created(&json!({"ports": ports, "clusterIP": "None", "selector": {"a": "b"}}));
+    let named = created(&json!({"type": "ExternalName", "externalName": "a.b"}));
+    let fixed = created(&json!({"ports": ports, "clusterIP": "10.0.0.7"}));
     let refused = |value: &str| {
         let at = "spec.clusterIPs[0]: Invalid value";
         format!("{at}: [\"{value}\"]: may not change once set")
@@ -91,7 +91,7 @@ fn an_address_stays_and_so_does_that_there_is_one() {
 #[test]
 fn a_type_takes_along_what_only_it_has() {
     let ports = json!([{"port": 80, "nodePort": 30080}]);
-    let balanced = created(json!({
+    let balanced = created(&json!({
         "type": "LoadBalancer", "ports": ports, "externalTrafficPolicy": "Local", "healthCheckNodePort": 30100,
         "loadBalancerClass": "a/b",
     }));
@@ -103,7 +103,7 @@ fn a_type_takes_along_what_only_it_has() {
     });
     assert_eq!(spec, plain);
     let name = json!({"type": "ExternalName", "externalName": "a.b"});
-    let headless = created(json!({"ports": [{"port": 80}], "clusterIP": "None"}));
+    let headless = created(&json!({"ports": [{"port": 80}], "clusterIP": "None"}));
     for old in [&balanced, &headless] {
         let (spec, errors) = patched(old, &name);
         assert_eq!(errors, [""; 0]);
@@ -121,7 +121,7 @@ fn a_type_takes_along_what_only_it_has() {
 
 #[test]
 fn node_ports_stay_with_the_names_of_their_ports() {
-    let old = created(json!({"type": "NodePort", "ports": [
+    let old = created(&json!({"type": "NodePort", "ports": [
         {"name": "a", "port": 80, "nodePort": 30080}, {"name": "b", "port": 81, "nodePort": 30081},
     ]}));
     let ports = json!([{"name": "b", "port": 82}, {"name": "c", "port": 83, "nodePort": 30080}, {"name": "a", "port": 84}]);
@@ -168,7 +168,7 @@ fn what_cannot_be_allocated_is_told_alone() {
         ),
     ];
     for (spec, fault) in table {
-        let (kind, object) = (kind("Service"), created(spec));
+        let (kind, object) = (kind("Service"), created(&spec));
         let mut errors = Vec::new();
         kind.strategy.check(&object, None, &mut errors);
         let errors = errors.iter().map(FieldError::to_string).collect::<Vec<_>>();

@@ -58,7 +58,7 @@ impl Controller {
             .as_ref()
             .map(|facts| self.policies.claim(facts, binding.as_ref()));
         let (claim, unread) = match claimed.unwrap_or_default() {
-            Claimed::By(claim) => (Some(claim), None),
+            Claimed::By(claim) => (Some(*claim), None),
             Claimed::Unread(policy) => (None, Some(policy)),
             Claimed::Free => (None, None),
         };

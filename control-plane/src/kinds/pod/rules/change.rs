@@ -53,11 +53,11 @@ pub fn change(new: &Value, old: &Value, at: Place<'_>, faults: &mut Faults) {
         .map(lasting)
         .collect::<Vec<_>>();
     let is_kept = |toleration: &Value| now.contains(&lasting(toleration));
-    if !list(&old["tolerations"]).iter().all(is_kept) {
+    if list(&old["tolerations"]).iter().all(is_kept) {
+        tolerations(&new["tolerations"], at.field("tolerations"), faults);
+    } else {
         let why = "existing toleration can not be modified except its tolerationSeconds";
         faults.forbidden(at.field("tolerations"), why);
-    } else {
-        tolerations(&new["tolerations"], at.field("tolerations"), faults);
     }
     each(
         &new["schedulingGates"],

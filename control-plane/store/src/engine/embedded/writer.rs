@@ -84,7 +84,7 @@ pub(super) struct Writer {
 
 /// A commit that failed.
 struct Failed {
-    cause: redb::Error,
+    cause: EngineError,
     /// What it may have changed nevertheless.
     doubtful: Option<Made>,
 }
@@ -232,8 +232,10 @@ impl Writer {
                 }
                 Ok(())
             }
-            Err(Failed { cause, doubtful }) => {
-                let error = EngineError::failed(cause);
+            Err(Failed {
+                cause: error,
+                doubtful,
+            }) => {
                 tracing::error!(%error, "a commit failed; no write is taken until the store is open again");
                 *self.shared.failure.write() = Some(error.clone());
                 batch.fail(&error);
@@ -249,7 +251,7 @@ impl Writer {
     /// Puts a batch on disk. Nothing is committed when nothing changes.
     fn commit(&mut self, batch: &mut Batch, chunk: &[Arc<Object>]) -> Result<Vec<Applied>, Failed> {
         let prepared = self.prepare(batch, chunk).map_err(|cause| Failed {
-            cause,
+            cause: EngineError::failed(cause),
             doubtful: None,
         })?;
         let Some((transaction, made)) = prepared else {
@@ -257,7 +259,7 @@ impl Writer {
         };
         if let Err(error) = transaction.commit() {
             return Err(Failed {
-                cause: error.into(),
+                cause: EngineError::failed(error),
                 doubtful: Some(made),
             });
         }
