@@ -325,7 +325,7 @@ impl Moved {
             let message = if directly {
                 "the placement changed, and the policy lets no new copy begin before"
             } else {
-                "the placement changed, and what takes its place is not healthy yet"
+                "the placement changed"
             };
             let due = Due {
                 cluster,
