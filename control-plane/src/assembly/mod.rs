@@ -64,6 +64,8 @@ pub enum ServeError {
     },
     #[error("--data-dir: {0}")]
     Store(#[from] OpenError),
+    #[error("--store: {0}")]
+    Etcd(OpenError),
     #[error("certificates: {0}")]
     Pki(#[from] PkiError),
     #[error("certificates: {0}")]
@@ -125,7 +127,9 @@ impl ControlPlane {
         let options = StoreOptions::new(kinds::attributes());
         let store = match &settings.storage {
             Storage::Embedded => Store::open(&settings.data_dir, options).await?,
-            Storage::Etcd(etcd) => Store::open_etcd(etcd, options).await?,
+            Storage::Etcd(etcd) => Store::open_etcd(etcd, options)
+                .await
+                .map_err(ServeError::Etcd)?,
         };
         if store.is_shared() && settings.authority.is_none() {
             pki::common::settle(&store, &settings.data_dir.join("pki"), clock::now()).await?;

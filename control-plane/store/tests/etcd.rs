@@ -158,13 +158,35 @@ impl Etcdctl {
     }
 }
 
+/// For what is expected to fail however often it is tried.
+fn impatient(etcd: &EtcdOptions) -> EtcdOptions {
+    EtcdOptions {
+        deadline: Duration::from_secs(1),
+        ..etcd.clone()
+    }
+}
+
+/// Regression: a control plane did not start when the member that it happened to ask first was down.
+#[tokio::test]
+async fn a_store_opens_at_the_first_try_while_some_members_are_down() {
+    let Some(address) = shared() else { return };
+    let mut etcd = options_for(address);
+    open(&etcd, &options()).await;
+    etcd.endpoints
+        .extend([free(), free()].map(|nobody| format!("http://{nobody}")));
+    // The first member is drawn by lot.
+    for _ in 0..10 {
+        Store::open_etcd(&etcd, options()).await.expect("opened");
+    }
+}
+
 #[tokio::test]
 async fn an_etcd_that_is_not_there_is_told_and_another_endpoint_is_used() {
     let Some(address) = shared() else { return };
     let nobody = free();
     let mut etcd = options_for(address);
     etcd.endpoints = vec![format!("http://{nobody}")];
-    match Store::open_etcd(&etcd, options()).await {
+    match Store::open_etcd(&impatient(&etcd), options()).await {
         Err(OpenError::Etcd { endpoints, reason }) => {
             assert_eq!(endpoints, etcd.endpoints[0]);
             assert!(!reason.is_empty());
@@ -390,7 +412,12 @@ async fn both_sides_show_certificates_and_refuse_strangers() {
         ("no certificate of ours", nameless),
         ("another authority", trustless),
     ] {
-        assert!(Store::open_etcd(&etcd, options()).await.is_err(), "{what}");
+        assert!(
+            Store::open_etcd(&impatient(&etcd), options())
+                .await
+                .is_err(),
+            "{what}"
+        );
     }
 }
 

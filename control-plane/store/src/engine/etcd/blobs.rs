@@ -89,7 +89,7 @@ impl EtcdEngine {
             Some((kv.value.clone(), wire::revision(kv.mod_revision)))
         };
         // On its own: an etcd without room refuses everything that might write.
-        let call = self.client.call(wire::RANGE, read.clone());
+        let call = self.client.insist(wire::RANGE, read.clone());
         let standing: RangeResponse = call.await.map_err(|status| refusal(&status))?;
         if let Some(standing) = found(&standing) {
             return Ok(standing);
@@ -108,7 +108,7 @@ impl EtcdEngine {
                 op: Some(Op::Range(read)),
             }],
         };
-        let call = self.client.call(wire::TXN, question);
+        let call = self.client.insist(wire::TXN, question);
         let answer: TxnResponse = call.await.map_err(|status| refusal(&status))?;
         let standing = answer.responses.iter().find_map(|response| {
             let Answer::Range(range) = response.answer.as_ref()?;

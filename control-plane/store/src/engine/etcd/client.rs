@@ -28,6 +28,8 @@ const KEEP_ALIVE_ANSWER: Duration = Duration::from_secs(5);
 /// For what etcd answers out of its memory: a member that takes longer is left for another one. A lease lasts until that one
 /// has renewed it.
 const AT_ONCE: Duration = Duration::from_secs(1);
+/// Before the next member is asked the same.
+const AGAIN: Duration = Duration::from_millis(100);
 /// A page of objects, or a thousand changes that a watch catches up with.
 const MAX_ANSWER: usize = 256 << 20;
 
@@ -111,6 +113,24 @@ impl Client {
                 self.once(path, question).await
             }
             answer => answer,
+        }
+    }
+
+    /// A call that does no harm when it is made twice, and that has nobody behind it who would try again: it goes from member to
+    /// member for three deadlines, which outlast one that is silent and an election.
+    pub async fn insist<Q, A>(&self, path: &'static str, question: Q) -> Result<A, Status>
+    where
+        Q: Message + Clone + 'static,
+        A: Message + Default + 'static,
+    {
+        let end = Instant::now() + self.deadline * 3;
+        loop {
+            match self.call(path, question.clone()).await {
+                Err(status) if is_away(&status) && Instant::now() < end => {
+                    tokio::time::sleep(AGAIN).await;
+                }
+                answer => return answer,
+            }
         }
     }
 
@@ -227,14 +247,7 @@ impl Client {
             .await
             .unwrap_or_else(|_| Err(Status::deadline_exceeded("etcd did not answer in time")));
         match &answer {
-            Err(status)
-                if matches!(
-                    status.code(),
-                    Code::Unavailable | Code::Unknown | Code::DeadlineExceeded | Code::Cancelled
-                ) =>
-            {
-                self.leave(index);
-            }
+            Err(status) if is_away(status) => self.leave(index),
             _ => *self.heard.lock() = Instant::now(),
         }
         answer
@@ -262,6 +275,14 @@ async fn ready(grpc: &mut Grpc<Channel>) -> Result<(), Status> {
     grpc.ready()
         .await
         .map_err(|error| Status::unavailable(error.to_string()))
+}
+
+/// Whether the member failed, and not the question.
+fn is_away(status: &Status) -> bool {
+    matches!(
+        status.code(),
+        Code::Unavailable | Code::Unknown | Code::DeadlineExceeded | Code::Cancelled
+    )
 }
 
 fn is_token_refused(status: &Status) -> bool {

@@ -30,12 +30,15 @@ pub async fn page(
         revision: query.at.map_or(0, wire::signed),
         keys_only: false,
     };
-    let answer: RangeResponse = client.call(wire::RANGE, question).await.map_err(|status| {
-        match query.at.filter(|_| client::is_compacted(&status)) {
-            Some(at) => EngineError::Compacted(at),
-            None => client::refusal(&status),
-        }
-    })?;
+    let answer: RangeResponse = client
+        .insist(wire::RANGE, question)
+        .await
+        .map_err(
+            |status| match query.at.filter(|_| client::is_compacted(&status)) {
+                Some(at) => EngineError::Compacted(at),
+                None => client::refusal(&status),
+            },
+        )?;
     let objects = answer
         .kvs
         .iter()
@@ -57,7 +60,7 @@ pub async fn blobs(client: &Client, layout: &Layout) -> Result<Vec<(Blob, Bytes)
             range_end: span.end,
             ..RangeRequest::default()
         };
-        let call = client.call(wire::RANGE, question);
+        let call = client.insist(wire::RANGE, question);
         let answer: RangeResponse = call.await.map_err(|status| client::refusal(&status))?;
         let read = |kv: wire::KeyValue| Some((layout.read_blob(&kv.key)?, kv.value));
         blobs.extend(answer.kvs.into_iter().filter_map(read));
