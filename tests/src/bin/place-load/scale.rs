@@ -10,7 +10,6 @@ use evenkeel_tests::{
         way::Entrance,
     },
     harness::{ControlPlane, Timings, eventually},
-    watch::Watch,
 };
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
@@ -25,6 +24,8 @@ use crate::{Failed, Missed, hold, objects};
 const PATIENCE: Duration = Duration::from_mins(5);
 /// Nothing happens any more when no template had a turn for so long.
 const QUIET: Duration = Duration::from_secs(2);
+/// Between two counts of the bindings.
+const LOOK: Duration = Duration::from_millis(20);
 /// Requests under way while workloads are made.
 const WRITERS: usize = 16;
 /// The bar for the first pass, in milliseconds.
@@ -228,7 +229,8 @@ async fn create(control_plane: &ControlPlane, flags: &Flags) -> Result<(), Faile
         .await
 }
 
-/// Creates the policies, and waits until every workload has its clusters.
+/// Creates the policies, and waits until every workload has a stored binding with its clusters. They are counted by a list of one:
+/// a watch would add the time that megabytes of them take to arrive, while the Works are being written.
 async fn place(control_plane: &ControlPlane, flags: &Flags) -> Result<Duration, Failed> {
     let groups = |count: usize| json!([{"spreadByField": "cluster", "minGroups": count, "maxGroups": count}]);
     let copied = json!({"spreadConstraints": groups(flags.copies)});
@@ -237,8 +239,6 @@ async fn place(control_plane: &ControlPlane, flags: &Flags) -> Result<Duration, 
         "replicaScheduling": {"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Weighted",
             "weightPreference": {"dynamicWeight": "AvailableReplicas"}},
     });
-    let mut watching = control_plane.admin_endpoint().connect().await?;
-    let mut bindings = Watch::open(&mut watching, &objects::bindings()).await?;
     let mut connection = control_plane.admin_endpoint().connect().await?;
     let begun = Instant::now();
     for (kind, placement) in [("copied", copied), ("divided", divided)] {
@@ -246,19 +246,30 @@ async fn place(control_plane: &ControlPlane, flags: &Flags) -> Result<Duration, 
         let body = objects::policy(kind, &selects, &placement);
         objects::create(&mut connection, &objects::policies(), &body).await?;
     }
-    let mut placed = std::collections::HashSet::new();
-    while placed.len() < flags.workloads {
-        let event = tokio::time::timeout(PATIENCE, bindings.next()).await??;
-        let Some(event) = event else {
-            return Err("the watch of the bindings ended".into());
-        };
-        let object = &event["object"];
-        let clusters = object["spec"]["clusters"].as_array().map_or(0, Vec::len);
-        if clusters == flags.copies || clusters == flags.shares {
-            placed.insert(object["metadata"]["name"].to_string());
+    let first = format!("{}?limit=1", objects::bindings());
+    let mut looks = tokio::time::interval(LOOK);
+    loop {
+        looks.tick().await;
+        let page = connection.get(&first).await?.json()?;
+        let more = page["metadata"]["remainingItemCount"].as_u64().unwrap_or(0);
+        let bound = page["items"].as_array().map_or(0, Vec::len) + usize::try_from(more)?;
+        if bound >= flags.workloads {
+            break;
+        }
+        if begun.elapsed() > PATIENCE {
+            return Err(format!("only {bound} workloads have a binding").into());
         }
     }
-    Ok(begun.elapsed())
+    let took = begun.elapsed();
+    let all = control_plane.object(&objects::bindings()).await?;
+    for binding in all["items"].as_array().into_iter().flatten() {
+        let clusters = binding["spec"]["clusters"].as_array().map_or(0, Vec::len);
+        let metadata = &binding["metadata"];
+        if metadata["generation"] != 1 || ![flags.copies, flags.shares].contains(&clusters) {
+            return Err(format!("{} was not made with its clusters", metadata["name"]).into());
+        }
+    }
+    Ok(took)
 }
 
 /// How many workloads have a copy in a cluster.
