@@ -117,27 +117,16 @@ pub fn idle(spec: &PropagationSpec) -> Vec<String> {
             warn("weightPreference.staticWeightList", "beside dynamicWeight");
         }
     }
-    let selects_more = spec
-        .resource_selectors
-        .iter()
-        .any(|one| one.kind != "Namespace");
     for (i, selector) in spec.resource_selectors.iter().enumerate() {
         let (api_version, kind) = (selector.api_version.as_str(), selector.kind.as_str());
         let group = api_version.split_once('/').map_or("", |(group, _)| group);
-        let why = match kind {
-            // Who selects one beside what is in it has asked for nothing wrong.
-            "Namespace" if group.is_empty() && selects_more => continue,
-            "Namespace" if group.is_empty() => {
-                "a namespace goes by itself to where something in it goes"
-            }
-            _ if !is_template_kind(group, kind) => {
-                "objects of this kind belong to the control plane"
-            }
-            _ => continue,
-        };
-        warnings.push(format!(
-            "spec.resourceSelectors[{i}]: selects nothing: {why}"
-        ));
+        // A namespace goes by itself to where something in it goes: who selects one too has asked for nothing wrong.
+        let is_namespace = kind == "Namespace" && group.is_empty();
+        if !is_namespace && !is_template_kind(group, kind) {
+            warnings.push(format!(
+                "spec.resourceSelectors[{i}]: selects nothing: objects of this kind belong to the control plane"
+            ));
+        }
     }
     warnings
 }

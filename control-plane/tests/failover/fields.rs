@@ -548,8 +548,6 @@ fn fields_that_have_no_effect_together_are_refused_or_warned_of() {
     let (errors, warnings) = judged(json!({"resourceSelectors": selectors}));
     assert_eq!(errors, [""; 0]);
     assert_eq!(warnings, ["spec.resourceSelectors[2]"]);
-    let (_, warnings) = judged(json!({"resourceSelectors": [selector("v1", "Namespace")]}));
-    assert_eq!(warnings, ["spec.resourceSelectors[0]"]);
 }
 
 /// All fields of a schema that have no fields of their own.
