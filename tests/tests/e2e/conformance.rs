@@ -7,6 +7,7 @@
 use std::{path::Path, process::Stdio, time::Duration};
 
 use evenkeel_tests::harness::{ControlPlane, Timings};
+use serde_json::json;
 
 /// Some scenarios wait for watches to end.
 const DEADLINE: Duration = Duration::from_mins(4);
@@ -43,6 +44,31 @@ async fn writers_of_one_object_are_answered_as_the_reference_server_did() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_the_common_kinds_are_refused_for_is_refused_as_the_reference_server_did() {
     replay_all("refusals.jsonl.gz").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_the_server_adds_to_a_status_is_not_the_writers() {
+    const VOLUMES: &str = "/api/v1/persistentvolumes";
+    const LONG_AGO: &str = "2020-01-01T00:00:00Z";
+    let control_plane = ControlPlane::start().await;
+    let mut admin = control_plane.admin_endpoint().connect().await.unwrap();
+    let spec = json!({"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/v"}});
+    let volume = json!({"metadata": {"name": "v"}, "spec": spec});
+    admin.post(VOLUMES, &volume).await.unwrap();
+    for (manager, status) in [
+        ("dater", json!({"lastPhaseTransitionTime": LONG_AGO})),
+        ("binder", json!({"phase": "Available"})),
+    ] {
+        let path = format!("{VOLUMES}/v/status?fieldManager={manager}");
+        let answer = admin.patch(&path, &json!({"status": status})).await;
+        assert_eq!(answer.unwrap().code, 200);
+    }
+    let volume = control_plane.object(&format!("{VOLUMES}/v")).await.unwrap();
+    assert_ne!(volume["status"]["lastPhaseTransitionTime"], LONG_AGO);
+    let entries = volume["metadata"]["managedFields"].as_array().unwrap();
+    let binder = entries.iter().find(|entry| entry["manager"] == "binder");
+    let owned = json!({"f:status": {"f:phase": {}}});
+    assert_eq!(binder.unwrap()["fieldsV1"], owned);
 }
 
 /// Replays a file of `data/api-recorded`.

@@ -242,13 +242,8 @@ fn prepare(
     match part {
         Part::Main if kind.has_status() => keep_field(new, old, "status"),
         Part::Status => {
-            status_alone(
-                new,
-                old,
-                kind.builtin.then(|| kind.strategy.kept_by_status()),
-            );
-            let context = call.context(options.dry_run);
-            kind.strategy.prepare_status(&context, new, old);
+            let kept = kind.builtin.then(|| kind.strategy.kept_by_status());
+            status_alone(new, old, kept);
         }
         Part::Main | Part::Own | Part::Scale => {}
     }
@@ -258,9 +253,11 @@ fn prepare(
         Some(path) => managed::track_scale(call, options, path, old, new),
         None => managed::track(call, options, Some(old), new),
     }
-    if part == Part::Main {
-        kind.strategy
-            .prepare_update(&call.context(options.dry_run), new, old)?;
+    let context = call.context(options.dry_run);
+    match part {
+        Part::Main => kind.strategy.prepare_update(&context, new, old)?,
+        Part::Status => kind.strategy.prepare_status(&context, new, old),
+        Part::Own | Part::Scale => {}
     }
     write::complete(new, kind);
     write::admit(server, call, "update", Some(old), Some(new))?;
