@@ -39,6 +39,17 @@ pub enum Lane {
 impl Lane {
     const ALL: [Self; 3] = [Self::Heartbeats, Self::Agents, Self::Others];
 
+    /// Turns that it has at a time, for each processor.
+    fn turns(self) -> usize {
+        match self {
+            // Lanes that are behind go on in the ratio of their turns. Heartbeats cost little, and have to keep up when the rest
+            // does not.
+            Self::Heartbeats => 64,
+            // One that is taken, and one that is ready when it ends.
+            Self::Agents | Self::Others => 2,
+        }
+    }
+
     pub(super) fn as_str(self) -> &'static str {
         match self {
             Self::Heartbeats => "heartbeats",
@@ -63,17 +74,14 @@ struct Places {
     turns: Semaphore,
 }
 
-/// Turns that a lane has at a time, for each processor: one that is taken, and one that is ready when it ends.
-const TURNS: usize = 2;
-
 impl Lanes {
     pub fn new(limits: &Limits) -> Self {
-        let turns = TURNS * available_parallelism().map_or(1, NonZeroUsize::get);
+        let processors = available_parallelism().map_or(1, NonZeroUsize::get);
         Self {
-            lanes: Lane::ALL.map(|_| Places {
+            lanes: Lane::ALL.map(|lane| Places {
                 handled: Semaphore::new(limits.max_in_flight),
                 waiting: Semaphore::new(limits.max_waiting),
-                turns: Semaphore::new(turns),
+                turns: Semaphore::new(lane.turns() * processors),
             }),
             max_wait: limits.max_wait,
         }
@@ -263,6 +271,30 @@ mod tests {
         tasks.close();
         tasks.wait().await;
         assert_eq!(done.load(Ordering::Relaxed), AGENTS * REQUESTS);
+    }
+
+    #[tokio::test]
+    async fn heartbeats_keep_up_when_status_writes_do_not() {
+        let lanes = Arc::new(Lanes::new(&Limits::default()));
+        let agents = 500 * lanes.lanes[Lane::Agents as usize].turns.available_permits();
+        let written = Arc::new(AtomicUsize::new(0));
+        let (writes, heartbeats) = (TaskTracker::new(), TaskTracker::new());
+        for _ in 0..agents {
+            for (lane, tasks, count) in [
+                (Lane::Agents, &writes, 1),
+                (Lane::Heartbeats, &heartbeats, 0),
+            ] {
+                let (lanes, written) = (Arc::clone(&lanes), Arc::clone(&written));
+                tasks.spawn(async move {
+                    let work = async { written.fetch_add(count, Ordering::Relaxed) };
+                    lanes.take_turn(lane, pin!(work)).await;
+                });
+            }
+        }
+        heartbeats.close();
+        heartbeats.wait().await;
+        let first = written.load(Ordering::Relaxed);
+        assert!(first < agents / 10, "{first} of {agents} writes were first");
     }
 
     #[tokio::test(start_paused = true)]
