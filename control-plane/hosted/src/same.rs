@@ -8,7 +8,7 @@ use serde_json::Value;
 /// Whether two values, either of which may be absent, mean the same. Null is absent; empty is not.
 pub fn same(field: &Field, a: Option<&Value>, b: Option<&Value>) -> bool {
     match (given(a), given(b)) {
-        (None, None) => true,
+        (a, b) if a == b => true,
         (Some(a), Some(b)) if field.version => same_version(a, b),
         (Some(a), Some(b)) if !field.named_by.is_empty() => is_one(field, a, b),
         (Some(a), Some(b)) => canonical(field.form, field, a) == canonical(field.form, field, b),

@@ -98,6 +98,12 @@ fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
+/// Both sides add the group, the console deletes its own and adds another, and the one here is taken back.
+#[test]
+fn taking_back_a_group_that_never_arrived_leaves_the_one_from_the_console() {
+    run(19_634, &mut Sum::default());
+}
+
 #[test]
 fn no_edit_is_lost() {
     let seeds = match variable("EVENKEEL_SEED") {

@@ -189,7 +189,11 @@ impl Ours {
         let mut random = Random::new(1);
         for _ in 0..60 {
             self.cloud.finish(true);
+            let before = (self.config.clone(), self.synced.clone(), self.tokens);
             self.turn(&mut random);
+            if (&before.0, &before.1, before.2) == (&self.config, &self.synced, self.tokens) {
+                break;
+            }
         }
         assert!(!self.waits(), "something still runs");
         let outcome = self.merge(&self.cloud.upstream, self.cloud.revision());

@@ -81,8 +81,7 @@ impl Pool {
 
     /// Whether this side's group is one that it made and that the other side has nothing of: without it all is as before.
     fn is_unknown(&self, side: Side) -> bool {
-        let own = self.0.iter().rev().filter(|edit| edit.side == side);
-        for edit in own.filter(|edit| !edit.over) {
+        for edit in self.0.iter().rev().filter(|edit| edit.side == side) {
             match edit.what {
                 What::Added => return true,
                 What::Set(..) if !edit.known => {}

@@ -103,11 +103,9 @@ fn group<'a>(config: &'a mut Value, name: &str) -> Option<&'a mut Value> {
 /// The value of a leaf; null when it is absent.
 pub fn get(config: &Value, leaf: usize) -> Value {
     let group = |name: &str| {
-        let list = config["nodeGroups"].as_array().into_iter().flatten();
-        list.clone()
-            .find(|group| group["nodegroupName"] == name)
-            .cloned()
-            .unwrap_or_default()
+        let mut list = config["nodeGroups"].as_array().into_iter().flatten();
+        list.find(|group| group["nodegroupName"] == name)
+            .unwrap_or(&Value::Null)
     };
     match LEAVES[leaf].kind {
         Kind::Top(field) | Kind::Set(field) => config[field].clone(),
