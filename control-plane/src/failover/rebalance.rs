@@ -209,8 +209,8 @@ pub fn decide(
             go_on(&mut memory, moving, &mut moved, scene, situation);
         }
     } else if let Some(settling) = settling {
-        let names = binding.spec.clusters.iter().map(|target| &*target.name);
-        if at_rest && names.clone().all(|name| scene.is_well(name)) {
+        let mut names = binding.spec.clusters.iter().map(|target| &*target.name);
+        if at_rest && names.all(|name| scene.is_well(name)) {
             let look = |few| balance(binding, few);
             begin(
                 &mut memory,
@@ -221,12 +221,19 @@ pub fn decide(
                 situation,
                 look,
             );
-        } else if let Some(left) = names.filter_map(|name| scene.returned.left(name)).max() {
-            // What these report counts from then on, and nothing else may happen to look again for.
-            moved.after(left);
         }
     } else {
         memory = Memory::default();
+    }
+    // What these report counts from then on, and nothing else may happen to look again for.
+    let waited_for = moved
+        .decision
+        .clusters
+        .iter()
+        .filter(|_| settling.is_some());
+    let left = waited_for.filter_map(|target| scene.returned.left(&target.name));
+    if let Some(left) = left.min() {
+        moved.after(left);
     }
     memory.write(binding);
     moved

@@ -130,13 +130,31 @@ fn a_clock_that_is_set_back_delays_nothing_for_long() {
     assert!((a - b).abs() <= 1, "{a} and {b}");
 }
 
-#[test]
-fn a_change_of_the_template_calls_a_move_off() {
+/// The first move has just begun.
+fn moving() -> World {
     let mut world = lopsided(&over_regions("OnViolation"));
     while !world.rebalances() {
         world.tick();
         assert!(world.now < 10_000, "it never begins");
     }
+    world
+}
+
+#[test]
+fn a_move_to_a_cluster_that_just_joined_ends_when_its_report_counts() {
+    let mut world = moving();
+    for at in [0, 2] {
+        world.members[at].ready_since = world.now;
+    }
+    world.run(GRACE - 1);
+    assert_eq!(stages(&world), [Stage::Begun]);
+    world.run(2);
+    assert_eq!(stages(&world), [Stage::Begun, Stage::Done]);
+}
+
+#[test]
+fn a_change_of_the_template_calls_a_move_off() {
+    let mut world = moving();
     world.scale(4);
     world.run(1);
     assert_eq!(stages(&world).last(), Some(&Stage::CalledOff));

@@ -73,7 +73,7 @@ pub struct Member {
     // What the control plane knows.
     heard: u64,
     ready: bool,
-    ready_since: u64,
+    pub ready_since: u64,
     pub taints: Vec<Taint>,
 }
 
