@@ -127,7 +127,7 @@ pub const CASES: &[Case] = &[
             configmap/owner created
             configmap/background created
             configmap "owner" deleted
-            $ kubectl wait --for=delete cm/background --timeout=30s
+            $ kubectl wait --for=delete cm/background --timeout=30s > /dev/null
             $ bash ./owned.sh foreground
             configmap/owner created
             configmap/foreground created

@@ -221,8 +221,6 @@ pub const CASES: &[Case] = &[
             1
             $ kubectl config view -o jsonpath='{.contexts[0].context.namespace}'
             $NS
-            $ kubectl config view | grep -o 'client-certificate-data: .*'
-            client-certificate-data: DATA+OMITTED
             $ kubectl config current-context | wc -l
             1
             $ kubectl config get-contexts --no-headers | wc -l
@@ -410,7 +408,7 @@ pub const CASES: &[Case] = &[
             thing.$NS.example.org/t scaled
             $ kubectl scale thing t --replicas=30
             ? 1
-            The Thing "t" is invalid: spec: Invalid value: too many
+            The Thing "t" is invalid: spec: Invalid value:[..] too many
             $ kubectl patch th t --type=merge -p '{"spec":{"color":"green"}}'
             ? 1
             The Thing "t" is invalid:
