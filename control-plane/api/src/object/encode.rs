@@ -155,7 +155,7 @@ pub fn attributes_of(registry: Arc<Registry>) -> evenkeel_store::AttributesOf {
 /// A stored object as a value, in the version of `kind`. What the store holds was encoded by this server; anything else
 /// there is a damaged store and reads as `null`.
 pub fn decode(object: &Object, kind: &Kind) -> Value {
-    let mut value: Value = serde_json::from_slice(&object.json).unwrap_or_default();
+    let mut value = parse(&object.json).unwrap_or_default();
     if let Some(conversion) = conversion_on_read(kind) {
         conversion.read(&mut value);
     }
@@ -166,6 +166,11 @@ pub fn decode(object: &Object, kind: &Kind) -> Value {
         fields.insert("kind".into(), kind.kind.into());
     }
     value
+}
+
+/// Reads JSON. That it is UTF-8 is seen faster for all of it than string by string.
+pub(crate) fn parse(text: &[u8]) -> serde_json::Result<Value> {
+    std::str::from_utf8(text).map_or_else(|_| serde_json::from_slice(text), serde_json::from_str)
 }
 
 /// The conversion of a kind whose stored objects may differ from what it serves.

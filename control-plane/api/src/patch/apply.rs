@@ -72,7 +72,8 @@ pub fn apply(
 
     let mut new = without_managed_fields(&state.live);
     let mut changed = merge(ty.ty(), &mut new, config);
-    if !last.is_subset(&set) {
+    let is_same_set = last == set;
+    if !is_same_set && !last.is_subset(&set) {
         let mut managed = field_set(ty.ty(), config).without(&reset);
         for (place, entry) in state.owners.entries.iter_mut().enumerate() {
             if place != own {
@@ -103,7 +104,6 @@ pub fn apply(
     }
     state.owners.take(&differing, Some(own));
     state.owners.take(&comparison.removed, Some(own));
-    let is_same_set = last == set;
     if !is_same_set {
         state.owners.entries[own].replace(set);
     }

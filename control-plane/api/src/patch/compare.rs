@@ -170,6 +170,10 @@ fn maps(ty: Ty<'_>, map: &MapType, old: Option<&Value>, new: Option<&Value>) -> 
         new.and_then(Value::as_object),
     );
     let mut one = |name: &str, old: Option<&Value>, new: Option<&Value>| {
+        // Most is as it was, which is seen sooner without the schema. Maps are not asked: each level would compare all below it.
+        if old.is_some_and(|old| !old.is_object()) && old == new {
+            return;
+        }
         let field = map.field(name);
         let zero = field.and_then(|field| field.zero.as_ref());
         let old = old.or(zero.filter(|_| old_fields.is_some()));

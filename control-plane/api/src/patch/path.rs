@@ -29,12 +29,12 @@ impl PathElement {
 
     /// Reads the key of a fieldsV1 object; `None` when it is none.
     pub fn parse(text: &str) -> Option<Self> {
-        let (form, rest) = text.split_once(':')?;
+        let (form, rest) = text.split_at_checked(2)?;
         match form {
-            "f" => Some(Self::Field(rest.into())),
-            "v" => serde_json::from_str(rest).ok().map(Self::Value),
-            "i" => rest.parse().ok().map(Self::Index),
-            "k" => {
+            "f:" => Some(Self::Field(rest.into())),
+            "v:" => serde_json::from_str(rest).ok().map(Self::Value),
+            "i:" => rest.parse().ok().map(Self::Index),
+            "k:" => {
                 let fields: Map<String, Value> = serde_json::from_str(rest).ok()?;
                 let mut fields = fields
                     .into_iter()
@@ -244,11 +244,6 @@ pub(crate) fn compare(a: &Value, b: &Value) -> Ordering {
 pub(crate) fn equal(a: &Value, b: &Value) -> bool {
     match (a, b) {
         (Value::String(a), Value::String(b)) => a == b,
-        (Value::Object(a), Value::Object(b)) => {
-            a.len() == b.len()
-                && a.iter()
-                    .all(|(name, a)| b.get(name).is_some_and(|b| equal(a, b)))
-        }
         _ => compare(a, b).is_eq(),
     }
 }

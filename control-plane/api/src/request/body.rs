@@ -11,6 +11,7 @@ use crate::{
     failure::Failure,
     kind::Kind,
     native::Mismatch,
+    object::encode::parse,
     protobuf::{self, Decoder},
 };
 
@@ -64,16 +65,13 @@ pub fn unsupported_media() -> Failure {
 
 /// Reads a text as JSON; the error is in the words that clients know.
 pub fn json(text: &[u8]) -> Result<Value, String> {
-    match serde_json::from_slice(text) {
-        Ok(value) => Ok(value),
-        Err(error) => Err(syntax::problem(text).unwrap_or_else(|| error.to_string())),
-    }
+    parse(text).map_err(|error| syntax::problem(text).unwrap_or_else(|| error.to_string()))
 }
 
 /// Reads a text as YAML. JSON is YAML too, and is read as JSON.
 pub fn yaml(text: &[u8]) -> Result<Value, String> {
     if text.first() == Some(&b'{')
-        && let Ok(value) = serde_json::from_slice(text)
+        && let Ok(value) = parse(text)
     {
         return Ok(value);
     }
