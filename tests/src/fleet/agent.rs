@@ -96,6 +96,7 @@ pub async fn live(
         next: Instant::now() + phase,
         round: 0,
         is_known: false,
+        has_reported: false,
         lost: None,
         seen: Seen::default(),
     };
@@ -133,6 +134,8 @@ struct Heart {
     round: u64,
     /// It has been at a server before.
     is_known: bool,
+    /// A status of it was taken.
+    has_reported: bool,
     /// Its server is gone since, and no renewal was taken yet.
     lost: Option<Instant>,
     seen: Seen,
@@ -162,17 +165,16 @@ impl Heart {
         way: &mut Way,
         connection: &mut Connection,
     ) -> Result<Duration, WireError> {
-        let name = &self.name;
+        let name = &self.name.clone();
         let status = format!("{}/{name}/status", objects::CLUSTERS);
         let lease = format!("{}/{name}", objects::LEASES);
         if self.seen.registered == 0 {
             register(connection, name, self.index).await?;
-            let body = objects::status(self.since, 0);
-            let answer = connection.patch(&status, &body).await?;
-            if !answer.code.is_success() {
-                return Err(refused("first status", &answer));
-            }
             self.seen.registered = 1;
+            // A status that comes late is no reason not to renew the lease.
+            let body = objects::status(self.since, 0);
+            let told = self.ask(connection, "first status", &status, &body).await?;
+            self.has_reported = matches!(told, Told::Done(_));
         }
         let works = format!(
             "/apis/work.karmada.io/v1alpha1/namespaces/karmada-es-{name}/works?watch=true&allowWatchBookmarks=true"
@@ -228,9 +230,10 @@ impl Heart {
             // After a pause beyond an interval, go on from now: agents do not catch up.
             self.next = (self.next + self.fleet.interval).max(Instant::now());
             self.round += 1;
-            if self.fleet.profile == Profile::Busy {
+            if self.fleet.profile == Profile::Busy || !self.has_reported {
                 let body = objects::status(self.since, self.round);
                 let told = self.ask(connection, "status", status, &body).await?;
+                self.has_reported |= matches!(told, Told::Done(_));
                 if let Told::Done(Some(took)) = told {
                     self.seen.statuses.push(took);
                 }
