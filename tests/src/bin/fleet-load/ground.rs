@@ -10,7 +10,9 @@ use evenkeel_tests::{
     harness::{ControlPlane, Ensemble, Timings, etcd::Etcd, eventually},
 };
 use serde_json::Value;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
+
+use crate::report::ELSEWHERE;
 
 /// Until somebody leads, or is ready.
 const PATIENCE: Duration = Duration::from_mins(1);
@@ -105,6 +107,11 @@ impl Ground {
             Err("none does")
         });
         let leader = leader.await;
+        if self.replicas.len() > 1 {
+            // It stays away for the time that its agents have to find the others, whose processors its start would take.
+            self.replicas[leader].kill();
+            sleep(ELSEWHERE).await;
+        }
         let begun = Instant::now();
         self.replicas[leader].start_again().await;
         begun.elapsed()

@@ -48,7 +48,8 @@ struct Flags {
     /// spread over them. Needs root, etcd and etcdctl.
     #[arg(long)]
     replicas: bool,
-    /// Then kill -9 the control plane, of several the one that leads, start it again, and see for a minute who is missed.
+    /// Then kill -9 the control plane, start it again, and see for a minute who is missed. Of several it is the one that leads,
+    /// which stays away for 30 s.
     #[arg(long)]
     restart: bool,
     /// The bar for the 99th percentile of renewals and status writes; by default 100ms quiet and 250ms busy.

@@ -13,7 +13,7 @@ use serde::Serialize;
 const BASE_BYTES: f64 = 100e6;
 const AGENT_BYTES: f64 = 60e3;
 /// Whoever loses its control plane is heard by another one within this time.
-const ELSEWHERE: Duration = Duration::from_secs(30);
+pub const ELSEWHERE: Duration = Duration::from_secs(30);
 
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
