@@ -124,6 +124,10 @@ fn expression<'p>(
     if text.len() > MAX_LENGTH {
         return Err(format!("may not be longer than {MAX_LENGTH} bytes"));
     }
+    // The parser has this limit too, but miscounts once it is beyond it.
+    if nesting(text) > usize::from(MAX_DEPTH) {
+        return Err(format!("may not be nested deeper than {MAX_DEPTH}"));
+    }
     let parsed = Parser::new()
         .enable_optional_syntax(true)
         .max_recursion_depth(MAX_DEPTH)
@@ -132,6 +136,27 @@ fn expression<'p>(
     let expanded = expand(parsed).ok_or("the expression is too large")?;
     let type_ = check::check(text, &expanded, names)?;
     Ok((expanded, type_))
+}
+
+/// The most brackets and conditionals that are open at once. Those in strings count too.
+fn nesting(text: &str) -> usize {
+    let (mut open, mut most, mut before) = (Vec::new(), 0, b' ');
+    for byte in text.bytes() {
+        match byte {
+            b'(' => open.push(b')'),
+            b'[' => open.push(b']'),
+            b'{' => open.push(b'}'),
+            b'?' if before != b'.' => open.push(b'?'),
+            b')' | b']' | b'}' | b',' => {
+                while open.pop_if(|last| *last == b'?').is_some() {}
+                open.pop_if(|last| *last == byte);
+            }
+            _ => {}
+        }
+        most = most.max(open.len());
+        before = byte;
+    }
+    most
 }
 
 fn mentions(expr: &IdedExpr, name: &str) -> bool {
@@ -184,6 +209,19 @@ mod tests {
     fn props() -> Props {
         read(&json!({"type": "object", "properties": {
             "n": {"type": "integer"}, "s": {"type": "string"}, "l": {"type": "array", "items": {"type": "string"}}}}))
+    }
+
+    #[test]
+    fn what_is_nested_too_deep_does_not_reach_the_parser() {
+        let broken = format!("has(self{}?{}.a)", "(".repeat(78), "(".repeat(21));
+        for text in [broken, "true ? 1 : ".repeat(65) + "1", "(]".repeat(65)] {
+            let why = expression(&text, Vec::new()).err();
+            assert_eq!(why.as_deref(), Some("may not be nested deeper than 64"));
+        }
+        assert_eq!(
+            nesting(&format!("[{}]", "f(a.?b) ? 1 : 2, ".repeat(100))),
+            2
+        );
     }
 
     #[test]
