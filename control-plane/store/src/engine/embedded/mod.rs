@@ -2,10 +2,12 @@
 //! survives kill -9 and the loss of power.
 //!
 //! `layout` says what is in the file, `file` counts what it costs, `open` makes, checks and locks it, `writer` is the
-//! thread that writes a `batch` at a time, `mend` opens the file again after a fault of the disk, and `copy` makes backups.
+//! thread that writes a `batch` at a time, `delay` says how long one gathers, `mend` opens the file again after a fault of
+//! the disk, and `copy` makes backups.
 
 mod batch;
 mod copy;
+mod delay;
 mod file;
 mod layout;
 mod mend;

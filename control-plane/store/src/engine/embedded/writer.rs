@@ -1,5 +1,5 @@
 //! The one writer: a thread that makes whatever waits durable with one commit, then tells the cache, then whoever
-//! waited. While it is on disk the next batch gathers, so batches grow with the load and nobody waits for a timer.
+//! waited. While it is on disk the next batch gathers, so batches grow with the load; see also [`Delay`].
 //!
 //! A commit that fails ends the use of the open file, but not the writer: see [`mend`](super::mend).
 
@@ -15,10 +15,14 @@ use std::{
 use bytes::Bytes;
 use parking_lot::RwLock;
 use redb::{Database, WriteTransaction};
-use tokio::sync::{mpsc, oneshot};
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::Instant,
+};
 
 use super::{
     batch::{self, Batch, Made, Transaction},
+    delay::Delay,
     layout::{self, DELETIONS, META, OBJECTS, STATE},
     mend::{FIRST_PAUSE, Home},
 };
@@ -100,6 +104,7 @@ impl Writer {
     pub fn run(mut self) {
         let mut checkpoints = VecDeque::new();
         let mut closing = None;
+        let mut delay = Delay::default();
         while closing.is_none() || !checkpoints.is_empty() {
             let mut batch = Batch::default();
             // With a checkpoint under way there is always something to do.
@@ -117,7 +122,13 @@ impl Writer {
                     next = self.requests.try_recv().ok();
                 }
             }
+            let (begun, transactions) = (Instant::now(), batch.transactions.len());
             let Err((error, doubtful)) = self.make(batch, &mut checkpoints) else {
+                #[expect(
+                    clippy::disallowed_methods,
+                    reason = "the pause is what is wanted, on a thread of its own"
+                )]
+                std::thread::sleep(delay.after(begun.elapsed(), transactions, self.requests.len()));
                 continue;
             };
             for checkpoint in checkpoints.drain(..) {
