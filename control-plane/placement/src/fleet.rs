@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    hint::black_box,
     sync::Arc,
 };
 
@@ -179,6 +180,28 @@ impl ClusterView {
     pub fn serves(&self, api_version: &str, kind: &str) -> bool {
         self.apis
             .contains(&(api_version.to_owned(), kind.to_owned()))
+    }
+}
+
+/// Brings what a decision reads of each cluster into the processor's caches.
+///
+/// Clusters lie all over the heap, and a decision that comes upon them one by one spends most of its time waiting for memory.
+/// Here nothing depends on what was read before, so that many of them are on their way at once.
+pub fn prefetch(fleet: &[Arc<ClusterView>]) {
+    for cluster in fleet {
+        black_box((
+            cluster.terminating,
+            cluster.taints.len(),
+            cluster.topology.is_some(),
+        ));
+        black_box(cluster.name.bytes().next());
+    }
+    for room in fleet
+        .iter()
+        .filter_map(|cluster| cluster.resources.as_ref())
+    {
+        black_box((room.pods, room.free.is_empty(), room.pending.is_empty()));
+        black_box(room.nodes.iter().fold(0, |all, nodes| all | nodes.count));
     }
 }
 

@@ -117,6 +117,12 @@ impl<'a> Chosen<'a> {
         let own: HashMap<&str, i64> = own(demand).collect();
         let own = |cluster: &ClusterView| own.get(cluster.name.as_str()).copied();
         let seen: HashMap<&str, i64> = asked.seen.iter().copied().collect();
+        // As in `fleet::prefetch`: the last decision changed these, likely on another processor.
+        if let Some(others) = asked.others.filter(|_| counts) {
+            for (name, taken) in others.taken.iter().take(fit.len()) {
+                std::hint::black_box((name.bytes().next(), taken.pods()));
+            }
+        }
         let mut reach = Reach::new(binding.replica_requirements.as_ref());
         // Room that the agent reports, less the replicas that were not there when it did, the workload's own and others'; and, where it is looked at cell by
         // cell, that of nodes which would come for pods.

@@ -3,7 +3,10 @@
 
 use std::{collections::HashMap, sync::atomic::Ordering, time::Duration};
 
-use evenkeel_placement::occupancy::{Copy, Holding, Others, REPORTED};
+use evenkeel_placement::{
+    fleet,
+    occupancy::{Copy, Holding, Others, REPORTED},
+};
 use evenkeel_shared::binding::ResourceBinding;
 use jiff::Timestamp;
 use serde_json::Value;
@@ -38,6 +41,9 @@ impl Controller {
             .zip(claim)
             .and_then(|(facts, claim)| binding::groups(facts, &claim.spec.placement));
         let namespace = key.namespace().unwrap_or_default();
+        if claim.is_some() && snapshot.binding.is_none() {
+            fleet::prefetch(snapshot.fleet);
+        }
         let mut occupancy = self.occupancy.lock();
         let moment = self.moment();
         if occupancy.settle(moment, |cluster| self.reported(cluster)) {
