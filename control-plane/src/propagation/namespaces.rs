@@ -1,13 +1,16 @@
 //! Namespaces follow what is placed in them: a cluster that gets a copy of something gets its namespace first.
 //!
 //! A namespace stays in a member when nothing of ours is in it any more, and when it is deleted here: what else lies in
-//! it there is not ours to remove. Policies do not say where it goes, and cluster-wide override policies do say how it differs.
+//! it there is not ours to remove. A cluster-wide policy that selects it brings it to more clusters, and cluster-wide override
+//! policies say how it differs.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use evenkeel_placement::fleet::ClusterView;
+use evenkeel_placement::{affinity, fleet::ClusterView};
 use evenkeel_shared::{
-    names, stamps,
+    names,
+    placement::Placement,
+    stamps,
     work::{Work, WorkSpec, WorkloadTemplate},
 };
 use serde_json::Value;
@@ -26,6 +29,17 @@ pub const NAMESPACE_ANNOTATION: &str = "propagation.evenkeel.io/namespace";
 /// Whether a namespace follows its content: not the system's own, and not `default`, which every cluster has.
 pub fn follows(name: &str) -> bool {
     name != "default" && !is_kept_here(name)
+}
+
+/// Whether the policy that claims a namespace brings it to a cluster. It takes no room and never has to move, so that it goes
+/// wherever one of the policy's affinities would let a workload go.
+pub fn is_placed_in(placement: &Placement, cluster: &ClusterView) -> bool {
+    let terms = placement.cluster_affinities.iter().flat_map(|term| {
+        let overflow = term.overflow_affinities.iter().map(|term| &term.affinity);
+        std::iter::once(&term.affinity).chain(overflow)
+    });
+    let mut all = placement.cluster_affinity.iter().chain(terms).peekable();
+    all.peek().is_none() || all.any(|one| affinity::matches(one, cluster))
 }
 
 /// Whether a Work carries this namespace.

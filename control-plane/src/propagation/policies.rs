@@ -75,6 +75,12 @@ impl Known for Policy {
 }
 
 impl Policy {
+    /// Whether it may claim a namespace.
+    pub fn is_for_namespaces(&self) -> bool {
+        let mut selectors = self.spec.resource_selectors.iter();
+        self.namespace.is_empty() && selectors.any(|selector| selector.kind == "Namespace")
+    }
+
     fn contender(&self) -> Contender<'_> {
         Contender {
             namespace: &self.namespace,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use evenkeel_tests::harness::{
     Agent, ControlPlane, Limits, Target, Witness, eventually, throughout,
 };
-use k8s_openapi::api::core::v1::ConfigMap;
+use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
 use kube::api::Api;
 use serde_json::{Value, json};
 
@@ -575,4 +575,37 @@ async fn an_override_policy_for_everything_keeps_no_namespace_away() {
     assert_eq!((*reason, *count), (&json!("DoesNotFit"), &json!(1)));
     assert!(message.contains("goes there without it"), "{message}");
     house.witness.agrees().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_policy_brings_an_empty_namespace_to_the_clusters_that_it_names() {
+    let house = House::open().await;
+    let empty = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "empty"}});
+    house.create("/api/v1/namespaces", &empty).await;
+    let silver = json!({"tier": "silver"});
+    let policy = json!({
+        "apiVersion": "policy.karmada.io/v1alpha1", "kind": "ClusterPropagationPolicy", "metadata": {"name": "empty"},
+        "spec": {
+            "resourceSelectors": [{"apiVersion": "v1", "kind": "Namespace", "name": "empty"}],
+            "placement": {"clusterAffinity": {"labelSelector": {"matchLabels": silver}}},
+        },
+    });
+    house
+        .create(
+            "/apis/policy.karmada.io/v1alpha1/clusterpropagationpolicies",
+            &policy,
+        )
+        .await;
+    let found_in = async |at: usize| {
+        Api::<Namespace>::all(house.members[at].client.clone())
+            .get("empty")
+            .await
+    };
+    eventually("it is in beta", ARRIVES, async || found_in(1).await).await;
+    assert!(found_in(2).await.is_err());
+    let gamma = "/apis/cluster.karmada.io/v1alpha1/clusters/gamma";
+    house
+        .patch(gamma, &json!({"metadata": {"labels": silver}}))
+        .await;
+    eventually("it is in gamma too", ARRIVES, async || found_in(2).await).await;
 }

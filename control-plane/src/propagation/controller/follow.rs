@@ -397,7 +397,9 @@ impl Controller {
             }
             if everybody {
                 self.due.mark_later(self.index.bound());
-                if self.overrides.any(overrides::Policy::is_for_namespaces) {
+                if self.overrides.any(overrides::Policy::is_for_namespaces)
+                    || self.policies.any(super::Policy::is_for_namespaces)
+                {
                     self.mark_namespaces();
                 }
             } else {

@@ -16,6 +16,7 @@ use super::{Controller, all_of, decode};
 use crate::propagation::{
     decide::{Action, Step},
     namespaces::{self, Wanted},
+    policies::Claimed,
     template::Facts,
     work::targets,
 };
@@ -140,7 +141,7 @@ impl Controller {
         object.map(|object| decode(&object.json)).transpose()
     }
 
-    /// The clusters that get something of a namespace.
+    /// The clusters that get something of a namespace, or that its policy names.
     fn clusters_of_namespace(&self, name: &str) -> Result<BTreeSet<String>, Failure> {
         let scope = Scope::namespace(self.kinds.bindings.resource(), name);
         let listing = self
@@ -153,6 +154,14 @@ impl Controller {
             if binding.metadata.deletion_timestamp.is_none() {
                 clusters.extend(targets(&binding.spec).into_iter().map(str::to_owned));
             }
+        }
+        let facts = self.namespace(name)?.as_ref().map(Facts::of);
+        if let Some(Claimed::By(claim)) = facts.map(|facts| self.policies.claim(&facts, None)) {
+            let (fleet, _) = self.fleet.views();
+            let named = fleet
+                .iter()
+                .filter(|cluster| namespaces::is_placed_in(&claim.spec.placement, cluster));
+            clusters.extend(named.map(|cluster| cluster.name.clone()));
         }
         Ok(clusters)
     }
