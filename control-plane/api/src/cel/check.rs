@@ -13,7 +13,7 @@ use super::{
 };
 
 /// Errors that are told of one expression.
-const MAX_ERRORS: usize = 10;
+pub(super) const MAX_ERRORS: usize = 10;
 
 /// The names of types, which are values too.
 pub(super) const TYPE_NAMES: [&str; 10] = [

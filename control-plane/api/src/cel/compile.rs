@@ -7,14 +7,18 @@ use serde_json::Value as Json;
 use super::{
     check, cost,
     expand::{children, expand},
+    meter,
+    outline::{self, Flaw, MAX_DEPTH},
+    place,
     types::{Root, Type},
 };
 use crate::structural::Props;
 
 /// Expressions may be this long, in bytes.
 const MAX_LENGTH: usize = 16 << 10;
-/// Expressions may be nested this deep.
-const MAX_DEPTH: u16 = 64;
+/// The parser goes on after a syntax error, at a cost that grows fast. It has the reference server's words for one, and is
+/// asked for them when no more than so many bytes follow, with so many open brackets and conditionals.
+const AFTER_ERROR: (usize, usize) = (200, 12);
 
 /// A rule that can run.
 #[derive(Clone, Debug)]
@@ -121,42 +125,37 @@ fn expression<'p>(
     text: &str,
     names: Vec<(String, Type<'p>)>,
 ) -> Result<(IdedExpr, Type<'p>), String> {
-    if text.len() > MAX_LENGTH {
-        return Err(format!("may not be longer than {MAX_LENGTH} bytes"));
-    }
-    // The parser has this limit too, but miscounts once it is beyond it.
-    if nesting(text) > usize::from(MAX_DEPTH) {
-        return Err(format!("may not be nested deeper than {MAX_DEPTH}"));
-    }
-    let parsed = Parser::new()
-        .enable_optional_syntax(true)
-        .max_recursion_depth(MAX_DEPTH)
-        .parse(text)
-        .map_err(|errors| errors.to_string().replace("\n| ", "\n | "))?;
-    let expanded = expand(parsed).ok_or("the expression is too large")?;
+    let mut expanded = expand(parse(text)?).ok_or("the expression is too large")?;
     let type_ = check::check(text, &expanded, names)?;
+    meter::instrument(&mut expanded);
     Ok((expanded, type_))
 }
 
-/// The most brackets and conditionals that are open at once. Those in strings count too.
-fn nesting(text: &str) -> usize {
-    let (mut open, mut most, mut before) = (Vec::new(), 0, b' ');
-    for byte in text.bytes() {
-        match byte {
-            b'(' => open.push(b')'),
-            b'[' => open.push(b']'),
-            b'{' => open.push(b'}'),
-            b'?' if before != b'.' => open.push(b'?'),
-            b')' | b']' | b'}' | b',' => {
-                while open.pop_if(|last| *last == b'?').is_some() {}
-                open.pop_if(|last| *last == byte);
-            }
-            _ => {}
-        }
-        most = most.max(open.len());
-        before = byte;
+fn parse(text: &str) -> Result<IdedExpr, String> {
+    if text.len() > MAX_LENGTH {
+        return Err(format!("may not be longer than {MAX_LENGTH} bytes"));
     }
-    most
+    match outline::check(text) {
+        Ok(()) => {}
+        Err(Flaw::TooDeep) => return Err(format!("may not be nested deeper than {MAX_DEPTH}")),
+        Err(Flaw::Syntax(at)) => {
+            let ((before, rest), (bytes, brackets)) = (text.split_at(at), AFTER_ERROR);
+            if rest.len() > bytes || rest.matches(['(', '[', '{', '?']).count() > brackets {
+                let found = rest.chars().next().unwrap_or_default();
+                let why = format!("Syntax error: mismatched input '{found}'");
+                return Err(place::error(text, before.chars().count() + 1, &why));
+            }
+        }
+    }
+    // The parser miscounts once it is beyond a limit of its own, so that it gets none.
+    let parser = Parser::new().max_recursion_depth(u16::MAX - 1);
+    parser
+        .enable_optional_syntax(true)
+        .parse(text)
+        .map_err(|mut found| {
+            found.errors.truncate(check::MAX_ERRORS);
+            found.to_string().replace("\n| ", "\n | ")
+        })
 }
 
 fn mentions(expr: &IdedExpr, name: &str) -> bool {
@@ -213,15 +212,45 @@ mod tests {
 
     #[test]
     fn what_is_nested_too_deep_does_not_reach_the_parser() {
-        let broken = format!("has(self{}?{}.a)", "(".repeat(78), "(".repeat(21));
-        for text in [broken, "true ? 1 : ".repeat(65) + "1", "(]".repeat(65)] {
-            let why = expression(&text, Vec::new()).err();
-            assert_eq!(why.as_deref(), Some("may not be nested deeper than 64"));
+        for text in [
+            "true ? 1 : ".repeat(101) + "1",
+            "(')' + ".repeat(2000),
+            "1+".repeat(8000) + "1",
+            format!("self{}", ".a".repeat(8000)),
+            format!("self{}", "[0]".repeat(5000)),
+        ] {
+            let why = parse(&text).err();
+            assert_eq!(why.as_deref(), Some("may not be nested deeper than 100"));
         }
-        assert_eq!(
-            nesting(&format!("[{}]", "f(a.?b) ? 1 : 2, ".repeat(100))),
-            2
-        );
+        parse(&format!("[{}]", "f(a.?b) ? '(' : 2, ".repeat(200))).unwrap();
+        parse(&("true || ".repeat(200) + "true")).unwrap();
+    }
+
+    #[test]
+    fn of_thousands_of_syntax_errors_the_first_is_told() {
+        let unclosed = format!("has(self{}?{}.a)", "(".repeat(78), "(".repeat(21));
+        for (text, want) in [
+            (
+                "(+)".repeat(3000),
+                "1:2: Syntax error: mismatched input '+'",
+            ),
+            (unclosed, "1:87: Syntax error: mismatched input '?'"),
+        ] {
+            let why = parse(&text).unwrap_err();
+            assert!(
+                why.starts_with(&format!("ERROR: <input>:{want}\n")),
+                "{why}"
+            );
+            assert_eq!(why.lines().count(), 3);
+        }
+    }
+
+    #[test]
+    fn names_are_not_put_in_place_beyond_the_size_of_an_expression() {
+        let bound = format!("cel.bind(x, [{}], ", "x,".repeat(1000));
+        let text = format!("{}x))))", bound.repeat(4));
+        let why = expression(&text, Vec::new()).err();
+        assert_eq!(why.as_deref(), Some("the expression is too large"));
     }
 
     #[test]

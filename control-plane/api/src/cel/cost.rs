@@ -8,6 +8,7 @@ use serde_json::Value as Json;
 
 use super::{
     expand::{KEYS, children},
+    meter,
     types::escape,
 };
 
@@ -51,6 +52,7 @@ struct Costs<'c> {
 
 impl Costs<'_> {
     fn of<'e>(&self, expr: &'e IdedExpr, scope: &mut Vec<Binding<'e>>) -> u64 {
+        let expr = meter::within(expr).unwrap_or(expr);
         let Expr::Comprehension(part) = &expr.expr else {
             let mut sum: u64 = 1;
             children(expr, &mut |child| {

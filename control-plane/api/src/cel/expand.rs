@@ -8,6 +8,11 @@ use kube_cel::cel::{
     },
 };
 
+use super::outline::MAX_DEPTH;
+
+/// What a comprehension has made so far.
+pub(super) const ACCUMULATOR: &str = "@result";
+
 /// Gives the keys of a map, or the indices of a list.
 pub(super) const KEYS: &str = "@keys";
 
@@ -16,8 +21,18 @@ const MAX_NODES: usize = 10_000;
 
 /// Expands what there is to expand. `None`: the expression becomes too large.
 pub(super) fn expand(mut expr: IdedExpr) -> Option<IdedExpr> {
-    walk(&mut expr);
-    (nodes(&expr) <= MAX_NODES).then_some(expr)
+    let mut room = MAX_NODES.checked_sub(nodes(&expr));
+    walk(&mut expr, &mut room);
+    (room.is_some() && depth(&expr) <= MAX_DEPTH).then_some(expr)
+}
+
+/// How many nodes may still be added; `None`: more were wanted.
+type Room = Option<usize>;
+
+fn depth(expr: &IdedExpr) -> usize {
+    let mut most = 0;
+    children(expr, &mut |child| most = most.max(depth(child)));
+    most + 1
 }
 
 fn nodes(expr: &IdedExpr) -> usize {
@@ -60,7 +75,8 @@ pub(super) fn children<'e>(expr: &'e IdedExpr, look: &mut dyn FnMut(&'e IdedExpr
     }
 }
 
-fn children_mut(expr: &mut IdedExpr, change: &mut dyn FnMut(&mut IdedExpr)) {
+/// The same, to change it.
+pub(super) fn children_mut(expr: &mut IdedExpr, change: &mut dyn FnMut(&mut IdedExpr)) {
     match &mut expr.expr {
         Expr::Call(call) => {
             if let Some(target) = &mut call.target {
@@ -93,13 +109,14 @@ fn children_mut(expr: &mut IdedExpr, change: &mut dyn FnMut(&mut IdedExpr)) {
     }
 }
 
-fn walk(expr: &mut IdedExpr) {
-    children_mut(expr, &mut walk);
-    let Expr::Call(call) = &expr.expr else {
+fn walk(expr: &mut IdedExpr, room: &mut Room) {
+    children_mut(expr, &mut |child| walk(child, room));
+    let (Expr::Call(call), Some(_)) = (&expr.expr, *room) else {
         return;
     };
-    if let Some(expanded) = bind(call).or_else(|| over_pairs(call)) {
+    if let Some(expanded) = bind(call, room).or_else(|| over_pairs(call, room)) {
         expr.expr = expanded;
+        *room = room.filter(|_| depth(expr) <= MAX_DEPTH);
     }
 }
 
@@ -111,7 +128,7 @@ fn name(expr: &IdedExpr) -> Option<&str> {
 }
 
 /// `cel.bind(x, value, body)`
-fn bind(call: &CallExpr) -> Option<Expr> {
+fn bind(call: &CallExpr, room: &mut Room) -> Option<Expr> {
     let [variable, value, body] = call.args.as_slice() else {
         return None;
     };
@@ -120,24 +137,24 @@ fn bind(call: &CallExpr) -> Option<Expr> {
         return None;
     }
     let mut body = body.clone();
-    put(&mut body, name(variable)?, value);
+    put(&mut body, name(variable)?, value, room);
     Some(body.expr)
 }
 
 /// `map.all(key, value, body)` and its like.
-fn over_pairs(call: &CallExpr) -> Option<Expr> {
+fn over_pairs(call: &CallExpr, room: &mut Room) -> Option<Expr> {
     let target = call.target.as_deref()?;
     let [key, value, rest @ ..] = call.args.as_slice() else {
         return None;
     };
     let (key, value) = (name(key)?, name(value)?);
     let element = make_call("_[_]", vec![target.clone(), ident(key)]);
-    let placed = |expr: &IdedExpr| {
+    let mut placed = |expr: &IdedExpr| {
         let mut expr = expr.clone();
-        put(&mut expr, value, &element);
+        put(&mut expr, value, &element, room);
         expr
     };
-    let accumulated = || ident("@result");
+    let accumulated = || ident(ACCUMULATOR);
     let (init, condition, step, result) = match (call.func_name.as_str(), rest) {
         ("all", [body]) => (
             truth(true),
@@ -184,7 +201,7 @@ fn over_pairs(call: &CallExpr) -> Option<Expr> {
         iter_range: make_call(KEYS, vec![target.clone()]),
         iter_var: key.to_owned(),
         iter_var2: None,
-        accu_var: "@result".to_owned(),
+        accu_var: ACCUMULATOR.to_owned(),
         accu_init: init,
         loop_cond: condition,
         loop_step: step,
@@ -200,7 +217,7 @@ fn ident(name: &str) -> IdedExpr {
     make(Expr::Ident(name.to_owned()))
 }
 
-fn literal(value: LiteralValue) -> IdedExpr {
+pub(super) fn literal(value: LiteralValue) -> IdedExpr {
     make(Expr::Literal(value))
 }
 
@@ -208,7 +225,7 @@ fn truth(set: bool) -> IdedExpr {
     literal(LiteralValue::Boolean(set.into()))
 }
 
-fn make_call(function: &str, args: Vec<IdedExpr>) -> IdedExpr {
+pub(super) fn make_call(function: &str, args: Vec<IdedExpr>) -> IdedExpr {
     make(Expr::Call(CallExpr {
         func_name: function.to_owned(),
         target: None,
@@ -217,16 +234,19 @@ fn make_call(function: &str, args: Vec<IdedExpr>) -> IdedExpr {
 }
 
 /// Puts a value in the place of a name, save where the name means something else.
-fn put(expr: &mut IdedExpr, variable: &str, value: &IdedExpr) {
+fn put(expr: &mut IdedExpr, variable: &str, value: &IdedExpr, room: &mut Room) {
     if name(expr) == Some(variable) {
-        *expr = value.clone();
+        *room = room.and_then(|room| room.checked_sub(nodes(value) - 1));
+        if room.is_some() {
+            *expr = value.clone();
+        }
         return;
     }
     if let Expr::Comprehension(part) = &mut expr.expr
         && part.iter_var == variable
     {
-        put(&mut part.iter_range, variable, value);
+        put(&mut part.iter_range, variable, value, room);
         return;
     }
-    children_mut(expr, &mut |child| put(child, variable, value));
+    children_mut(expr, &mut |child| put(child, variable, value, room));
 }

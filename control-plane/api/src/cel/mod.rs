@@ -3,11 +3,12 @@
 //! update has to fulfil.
 //!
 //! - [`compile`]: from the text of a rule to something that runs, or what is wrong with it
+//! - [`outline`]: whether a text may be given to the parser
 //! - [`expand`]: macros that the parser leaves alone
 //! - [`types`]: the types of expressions, and those of schemas
 //! - [`check`]: whether the types of an expression fit, and [`functions`] what functions there are
 //! - [`place`]: where in the text something is
-//! - [`cost`]: what an expression costs at most
+//! - [`cost`]: what an expression costs at most, and [`meter`] what it costs while it runs
 //! - [`value`]: JSON as values of the language
 //! - [`run`]: all rules of a schema over an object
 
@@ -16,6 +17,8 @@ pub(crate) mod compile;
 mod cost;
 mod expand;
 mod functions;
+mod meter;
+mod outline;
 mod place;
 pub(crate) mod run;
 mod types;

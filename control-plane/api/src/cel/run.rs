@@ -13,11 +13,11 @@ use serde_json::Value as Json;
 
 use super::{
     compile::Rule,
-    cost,
+    cost, meter,
     types::{Root, Type},
     value,
 };
-use crate::structural::{Props, check::counterpart, push_field, push_index};
+use crate::structural::{Props, check::with_counterparts, push_field, push_index};
 
 /// Messages that an expression makes are cut to this many bytes.
 const MAX_MESSAGE: usize = 5 << 10;
@@ -30,6 +30,7 @@ pub(crate) fn object(props: &Props, value: &Json, old: Option<&Json>) -> Vec<Fie
         path: String::new(),
         errors: Vec::new(),
         left: cost::REQUEST_LIMIT,
+        metered: cost::REQUEST_LIMIT,
         stopped: false,
     };
     run.node(props, Root::Yes, value, old);
@@ -45,8 +46,10 @@ struct Run {
     context: &'static Context<'static>,
     path: String,
     errors: Vec<FieldError>,
-    /// What the rules may still cost.
+    /// What the rules may still cost, by what is known before they run.
     left: u64,
+    /// The same by what they do.
+    metered: u64,
     stopped: bool,
 }
 
@@ -76,9 +79,9 @@ impl Run {
             }
             Json::Array(items) => {
                 if let Some(below) = props.items.as_deref().filter(|props| props.has_rules) {
-                    for (index, item) in items.iter().enumerate() {
+                    for (index, (item, old)) in with_counterparts(props, items, old).enumerate() {
                         let length = push_index(&mut self.path, index);
-                        self.node(below, Root::No, item, counterpart(props, item, old));
+                        self.node(below, Root::No, item, old);
                         self.path.truncate(length);
                     }
                 }
@@ -106,20 +109,30 @@ impl Run {
                     (None, false) => continue,
                 }
             }
-            let Some(left) = self.left.checked_sub(cost::actual(&rule.expr, &names)) else {
+            let Some(outcome) = self.evaluate(&rule.expr, &names, &context) else {
                 self.stopped = true;
                 let why = "validation failed due to running out of cost budget, no further validation rules will be run";
                 self.report(FieldErrorKind::Invalid, "", value, why);
                 return;
             };
-            self.left = left;
-            match evaluate(&rule.expr, &context) {
+            match outcome {
                 Ok(Value::Bool(true)) => {}
                 Ok(Value::Bool(false)) => self.broken(rule, value, &context),
                 Ok(_) => self.failed(rule, props, "internal error: the rule gave no bool"),
-                Err(error) => self.failed(rule, props, &error),
+                Err(error) => self.failed(rule, props, &explain(&error)),
             }
         }
+    }
+
+    /// `None`: it costs more than is left.
+    fn evaluate(
+        &mut self,
+        expr: &IdedExpr,
+        names: &[(&str, &Json)],
+        context: &Context<'_>,
+    ) -> Option<Result<Value, ExecutionError>> {
+        self.left = self.left.checked_sub(cost::actual(expr, names))?;
+        meter::run(expr, context, &mut self.metered)
     }
 
     /// A rule that does not hold.
@@ -127,14 +140,7 @@ impl Run {
         let made = rule
             .message_expression
             .as_ref()
-            .filter(|expr| {
-                let cost = cost::actual(expr, &[("self", value)]);
-                self.left.checked_sub(cost).is_some_and(|left| {
-                    self.left = left;
-                    true
-                })
-            })
-            .and_then(|expr| evaluate(expr, context).ok())
+            .and_then(|expr| self.evaluate(expr, &[("self", value)], context)?.ok())
             .and_then(|made| match made {
                 Value::String(text) => Some(text.trim().to_owned()),
                 _ => None,
@@ -196,10 +202,6 @@ impl Run {
             message,
         });
     }
-}
-
-fn evaluate(expr: &IdedExpr, context: &Context<'_>) -> Result<Value, String> {
-    Value::resolve(expr, context).map_err(|error| explain(&error))
 }
 
 /// In the words of the reference implementation.
@@ -374,5 +376,45 @@ mod tests {
                 "spec: Invalid value: validation failed due to running out of cost budget, no further validation rules will be run"
             ]
         );
+    }
+
+    fn of_rule(rule: &str) -> Vec<String> {
+        let schema = spec(&json!({"s": {"type": "string"}}), &json!([{"rule": rule}]));
+        texts(&schema, &json!({"spec": {"s": "ab".repeat(50_000)}}), None)
+    }
+
+    #[test]
+    fn what_a_rule_makes_is_paid_for_before_it_is_made() {
+        for large in [
+            "self.s.replace('', self.s)".to_owned(),
+            "self.s.split('').join(self.s)".to_owned(),
+            format!("[self.s]{}", ".map(x, x + x + x + x + x)".repeat(4)),
+            format!(
+                "[self.s]{}",
+                ".map(x, optional.of([x, x, x, x, {1: x}]))".repeat(4)
+            ),
+        ] {
+            let told = of_rule(&format!("{large}.size() > 0 || true"));
+            assert!(
+                told.concat().contains("out of cost budget"),
+                "{large}: {told:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn paying_changes_no_result() {
+        for holds in [
+            "'aaa'.replace('a', 'b', 2) + 'aa'.replace('a', 'c', -1) == 'bbacc'",
+            "['a', 'b'].join('-') + ['c', 'd'].join() == 'a-bcd'",
+            "[1, 2].map(x, {'k': x + 1}) == [{'k': 2}, {'k': 3}]",
+            "[quantity('1k')][0].isLessThan(quantity('1M'))",
+            "(self.s + self.s).size() == 200000",
+        ] {
+            assert_eq!(
+                of_rule(&format!("!({holds})")),
+                [format!("spec: Invalid value: failed rule: !({holds})")]
+            );
+        }
     }
 }

@@ -16,6 +16,7 @@ use serde_json::Value as Json;
 use super::{
     check::TYPE_NAMES,
     expand::KEYS,
+    meter,
     types::{Root, Type, escape},
 };
 
@@ -27,6 +28,7 @@ pub(super) fn context() -> Context<'static> {
         Ok::<_, ExecutionError>(type_name(name_of(&value)))
     });
     context.add_function(KEYS, keys);
+    meter::register(&mut context);
     for name in TYPE_NAMES {
         context.add_variable_from_value(name, type_name(name));
     }

@@ -281,9 +281,9 @@ impl Checker {
     ) {
         let count = items.len() as u64;
         if let Some(below) = &props.items {
-            for (index, item) in items.iter().enumerate() {
+            for (index, (item, old)) in with_counterparts(props, items, old).enumerate() {
                 let length = push_index(&mut self.path, index);
-                self.node(below, item, counterpart(props, item, old));
+                self.node(below, item, old);
                 self.path.truncate(length);
             }
         }
@@ -384,18 +384,23 @@ impl Checker {
     }
 }
 
-/// The element of the older list that is the same as this one: lists without keys have none.
-pub(crate) fn counterpart<'a>(
-    props: &Props,
-    item: &Value,
+/// Each element with the one of the older list that is the same: lists without keys have none.
+pub(crate) fn with_counterparts<'a>(
+    props: &'a Props,
+    items: &'a [Value],
     old: Option<&'a Value>,
-) -> Option<&'a Value> {
-    let ListKind::Map(keys) = &props.list else {
-        return None;
+) -> impl Iterator<Item = (&'a Value, Option<&'a Value>)> {
+    let (keys, old) = match &props.list {
+        ListKind::Map(keys) => (&keys[..], old.and_then(Value::as_array)),
+        _ => (&[][..], None),
     };
-    old?.as_array()?
+    let key = move |item: &'a Value| keys.iter().map(|key| item.get(key)).collect::<Vec<_>>();
+    // Of duplicates the first counts.
+    let old = old.into_iter().flatten().rev().map(|old| (key(old), old));
+    let old = old.collect::<std::collections::HashMap<_, _>>();
+    items
         .iter()
-        .find(|old| keys.iter().all(|key| old.get(key) == item.get(key)))
+        .map(move |item| (item, old.get(&key(item)).copied()))
 }
 
 /// A number without a fraction.

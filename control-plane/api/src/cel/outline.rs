@@ -1,0 +1,301 @@
+//! A first reading of an expression, in time and stack that its length does not blow up.
+//!
+//! The parser needs both to be seen to: it goes down a chain such as `1+1+…` by recursion, and after a syntax error it takes
+//! seconds and hundreds of megabytes to find the next thousand. The grammar is that of CEL's language definition, without
+//! messages (`Name{…}`), of which schemas have none.
+
+/// Brackets, conditionals and the links of a chain of operators or fields may be nested this deep.
+pub(super) const MAX_DEPTH: usize = 100;
+
+/// Why an expression is not sound.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Flaw {
+    TooDeep,
+    /// At this byte.
+    Syntax(usize),
+}
+
+/// Finds the first flaw.
+pub(super) fn check(text: &str) -> Result<(), Flaw> {
+    let mut reader = Reader {
+        length: text.len(),
+        rest: text,
+        open: 0,
+    };
+    reader.skip(0);
+    reader.expression()?;
+    reader.must(reader.rest.is_empty())
+}
+
+/// The depth of what was read.
+type Depth = Result<usize, Flaw>;
+
+fn deeper(depth: usize) -> Depth {
+    (depth < MAX_DEPTH)
+        .then_some(depth + 1)
+        .ok_or(Flaw::TooDeep)
+}
+
+struct Reader<'t> {
+    length: usize,
+    /// From the next token on.
+    rest: &'t str,
+    /// Expressions that have begun and not ended.
+    open: usize,
+}
+
+impl<'t> Reader<'t> {
+    fn expression(&mut self) -> Depth {
+        self.open = deeper(self.open)?;
+        let mut depth = self.logic()?;
+        if self.take("?") {
+            depth = depth.max(self.logic()?);
+            self.expect(":")?;
+            depth = deeper(depth.max(self.expression()?))?;
+        }
+        self.open -= 1;
+        Ok(depth)
+    }
+
+    /// The parser makes a balanced tree of these.
+    fn logic(&mut self) -> Depth {
+        let mut depth = self.chain()?;
+        while self.take("||") || self.take("&&") {
+            depth = depth.max(self.chain()?);
+        }
+        Ok(depth)
+    }
+
+    fn chain(&mut self) -> Depth {
+        const OPERATORS: [&str; 11] = ["==", "!=", "<=", ">=", "<", ">", "+", "-", "*", "/", "%"];
+        let mut depth = self.member()?;
+        while OPERATORS.iter().any(|operator| self.take(operator))
+            || (self.word() == "in" && self.take("in"))
+        {
+            depth = deeper(depth.max(self.member()?))?;
+        }
+        Ok(depth)
+    }
+
+    fn member(&mut self) -> Depth {
+        let sign = if self.rest.starts_with('!') { "!" } else { "-" };
+        while self.take(sign) {}
+        let mut depth = self.primary()?;
+        loop {
+            let inner = if self.take("[") {
+                self.take("?");
+                let index = self.expression()?;
+                self.expect("]")?;
+                index
+            } else if !self.take(".") {
+                return Ok(depth);
+            } else if self.take("?") || self.rest.starts_with('`') {
+                self.field()?;
+                0
+            } else {
+                self.call()?
+            };
+            depth = deeper(depth.max(inner))?;
+        }
+    }
+
+    fn primary(&mut self) -> Depth {
+        let signed = self.take("-");
+        let number = number(self.rest.as_bytes(), signed);
+        self.must(number.is_some() || !signed)?;
+        let constant = Some(self.word()).filter(|word| CONSTANTS.contains(word));
+        let literal = number.or(constant.map(str::len));
+        if let Some(length) = literal.or_else(|| string(self.rest.as_bytes())) {
+            self.skip(length);
+            return Ok(1);
+        }
+        let inner = if self.take("(") {
+            let inner = self.expression()?;
+            self.expect(")")?;
+            inner
+        } else if self.take("[") {
+            self.elements("]")?
+        } else if self.take("{") {
+            self.elements("}")?
+        } else {
+            self.take(".");
+            self.call()?
+        };
+        deeper(inner)
+    }
+
+    /// Of a list or a map, with its end.
+    fn elements(&mut self, end: &str) -> Depth {
+        let (mut depth, mut more) = (0, !self.take(","));
+        while more && !self.rest.starts_with(end) {
+            self.take("?");
+            depth = depth.max(self.expression()?);
+            if end == "}" {
+                self.expect(":")?;
+                depth = depth.max(self.expression()?);
+            }
+            more = self.take(",");
+        }
+        self.expect(end).map(|()| depth)
+    }
+
+    /// A name, and its arguments if it has any.
+    fn call(&mut self) -> Depth {
+        self.name()?;
+        if !self.take("(") || self.take(")") {
+            return Ok(0);
+        }
+        let mut depth = self.expression()?;
+        while self.take(",") {
+            depth = depth.max(self.expression()?);
+        }
+        self.expect(")").map(|()| depth)
+    }
+
+    /// A name that may be in backquotes.
+    fn field(&mut self) -> Result<(), Flaw> {
+        let Some(quoted) = self.rest.strip_prefix('`') else {
+            return self.name();
+        };
+        let fits = |byte: &u8| byte.is_ascii_alphanumeric() || b"_.-/ ".contains(byte);
+        let length = quoted.bytes().take_while(fits).count();
+        self.must(length > 0 && quoted[length..].starts_with('`'))?;
+        self.skip(length + 2);
+        Ok(())
+    }
+
+    fn name(&mut self) -> Result<(), Flaw> {
+        let word = self.word();
+        let is_name = word.starts_with(|first: char| !first.is_ascii_digit());
+        self.must(is_name && word != "in" && !CONSTANTS.contains(&word))?;
+        self.skip(word.len());
+        Ok(())
+    }
+
+    fn word(&self) -> &'t str {
+        let fits = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
+        &self.rest[..self.rest.bytes().take_while(fits).count()]
+    }
+
+    fn take(&mut self, token: &str) -> bool {
+        let is_next = self.rest.starts_with(token);
+        if is_next {
+            self.skip(token.len());
+        }
+        is_next
+    }
+
+    fn expect(&mut self, token: &str) -> Result<(), Flaw> {
+        let taken = self.take(token);
+        self.must(taken)
+    }
+
+    fn must(&self, holds: bool) -> Result<(), Flaw> {
+        let here = self.length - self.rest.len();
+        holds.then_some(()).ok_or(Flaw::Syntax(here))
+    }
+
+    /// Goes past a token, and past the spaces and comments behind it.
+    fn skip(&mut self, length: usize) {
+        self.rest = self.rest[length..].trim_ascii_start();
+        while self.rest.starts_with("//") {
+            let next = self.rest.split_once('\n').map_or("", |(_, next)| next);
+            self.rest = next.trim_ascii_start();
+        }
+    }
+}
+
+const CONSTANTS: [&str; 3] = ["true", "false", "null"];
+
+/// The length of the number that a text begins with.
+fn number(text: &[u8], signed: bool) -> Option<usize> {
+    let digits = |from: usize, fits: fn(&u8) -> bool| {
+        let count = text.iter().skip(from).take_while(|byte| fits(byte)).count();
+        (count > 0).then_some(from + count)
+    };
+    let past = |at: usize, any: &[u8]| any.contains(text.get(at)?).then_some(at + 1);
+    let whole = |end: usize| past(end, b"uU").filter(|_| !signed).unwrap_or(end);
+    if text.starts_with(b"0x") {
+        return digits(2, u8::is_ascii_hexdigit).map(whole);
+    }
+    let integer = digits(0, u8::is_ascii_digit);
+    let fraction = past(integer.unwrap_or(0), b".").and_then(|at| digits(at, u8::is_ascii_digit));
+    let exponent = past(fraction.or(integer)?, b"eE")
+        .and_then(|at| digits(past(at, b"+-").unwrap_or(at), u8::is_ascii_digit));
+    exponent.or(fraction).or(integer.map(whole))
+}
+
+/// The length of the string or bytes that a text begins with.
+fn string(text: &[u8]) -> Option<usize> {
+    let mut at = usize::from(b"bB".contains(text.first()?));
+    let is_raw = b"rR".contains(text.get(at)?);
+    at += usize::from(is_raw);
+    let quotes = [*text.get(at).filter(|quote| b"'\"".contains(quote))?; 3];
+    let is_long = text[at..].starts_with(&quotes);
+    let end = if is_long { &quotes[..] } else { &quotes[..1] };
+    at += end.len();
+    while !text[at..].starts_with(end) {
+        at += match text.get(at)? {
+            b'\n' | b'\r' if !is_long => return None,
+            b'\\' if !is_raw => 1 + escape(&text[at + 1..])?,
+            _ => 1,
+        };
+    }
+    Some(at + end.len())
+}
+
+/// The length of what follows a backslash.
+fn escape(text: &[u8]) -> Option<usize> {
+    let (length, radix) = match text.first()? {
+        b'0'..=b'3' => (3, 8),
+        b'x' | b'X' => (3, 16),
+        b'u' => (5, 16),
+        b'U' => (9, 16),
+        letter => return b"abfnrtv\"'\\?`".contains(letter).then_some(1),
+    };
+    let is_digit = |byte: &u8| char::from(*byte).is_digit(radix);
+    text.get(1..length)?.iter().all(is_digit).then_some(length)
+}
+
+#[cfg(test)]
+mod tests {
+    use kube_cel::cel::parser::Parser;
+    use proptest::{prelude::*, sample::select};
+
+    use super::*;
+
+    fn sound() -> impl Strategy<Value = String> {
+        let leaves = r#"a .a true null 1 1u 0xfU .5 1.5e-3 2E4 ')' "\"é" r'\' b'\377' '''a'b''' '\u00e9' [] [,] {} f() !!a --a !-1"#;
+        let forms = "X+Y|X<=Y|X in Y|X&&Y|(X)?(Y):1|X[Y]|X[?Y]|(X).f(Y,1)|(X).?b|(X).`b-c`|[X,?Y,]|{X:Y}|X //)\n*Y";
+        let leaf = select(leaves.split(' ').map(String::from).collect::<Vec<_>>());
+        leaf.prop_recursive(2, 6, 2, move |inner| {
+            let form = select(forms.split('|').collect::<Vec<_>>());
+            (form, inner.clone(), inner)
+                .prop_map(|(form, x, y)| form.replace('X', &x).replace('Y', &y))
+        })
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(1000))]
+
+        #[test]
+        fn it_finds_a_syntax_error_where_the_parser_finds_one(
+            text in sound(),
+            at in any::<prop::sample::Index>(),
+            typo in "[-!?:,.()\\]}'\\\\ 1au`]{0,2}",
+        ) {
+            prop_assert_eq!(check(&text), Ok(()), "{}", text);
+            let mut letters = text.chars().collect::<Vec<_>>();
+            let at = at.index(letters.len());
+            letters.splice(at..=at, typo.chars());
+            let text = String::from_iter(letters);
+            let parsed = Parser::new().enable_optional_syntax(true).parse(&text);
+            let is_broken = parsed.is_err_and(|errors| errors.to_string().contains("Syntax error"));
+            match check(&text) {
+                Ok(()) => prop_assert!(!is_broken, "{text}"),
+                Err(Flaw::Syntax(at)) if text[at..].starts_with('{') => {}
+                Err(_) => prop_assert!(is_broken, "{text}"),
+            }
+        }
+    }
+}
