@@ -8,9 +8,11 @@
 //! Order of merged lists: the patch's elements in their order; a live-only element stays before the patch's next one when it
 //! stands before it in the live list; elements that only the patch has come first.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde_json::{Map, Value};
 
-use super::{PatchError, golang, golang::Plain, path::equal};
+use super::{PatchError, golang, golang::Plain, path::ElementRef};
 use crate::{
     request::body,
     schema::{Strategic, Ty, TypeRef},
@@ -68,12 +70,12 @@ fn merge_maps(ty: Ty<'_>, live: Value, patch: &Value) -> Result<Value, PatchErro
         _ => Map::new(),
     };
     retain_keys(&mut live, patch_fields)?;
-    let mut done = Vec::new();
+    let mut done = BTreeSet::new();
     for (name, order) in patch_fields {
         if let Some(name) = name.strip_prefix(SET_ORDER)
             && set_order(ty, &mut live, patch_fields, name, order)?
         {
-            done.push(name);
+            done.insert(name);
         }
     }
     for (name, values) in patch_fields {
@@ -156,7 +158,11 @@ fn retain_keys(
     };
     let invalid = || PatchError::BadRequest("invalid patch format of retainKeys".into());
     let keys = keys.as_array().ok_or_else(invalid)?;
-    let is_kept = |name: &str| keys.iter().any(|key| key == name);
+    let keys = keys
+        .iter()
+        .filter_map(Value::as_str)
+        .collect::<BTreeSet<_>>();
+    let is_kept = |name: &str| keys.contains(name);
     let is_stray = |(name, value): (&String, &Value)| {
         !value.is_null() && !is_directive(name) && !is_kept(name)
     };
@@ -172,9 +178,9 @@ fn delete_from(
     name: &str,
     values: &Value,
 ) -> Result<(), PatchError> {
-    let values = list_of(values)?;
+    let values = Places::new(list_of(values)?, None);
     if let Some(Value::Array(items)) = live.get_mut(name) {
-        items.retain(|item| !values.iter().any(|value| equal(value, item)));
+        items.retain(|item| values.of(item).is_none());
     }
     Ok(())
 }
@@ -233,7 +239,7 @@ fn check_order(new: &[Value], order: &[Value], key: Option<&str>) -> Result<(), 
             continue;
         }
         identify(item, key)?;
-        if !rest.any(|other| is_same(item, other, key)) {
+        if !rest.any(|other| identity(item, key) == identity(other, key)) {
             return fail(format!(
                 "The order in patch list:\n{}\n doesn't match $setElementOrder list:\n{}\n",
                 Plain(&new.to_vec().into()),
@@ -258,13 +264,43 @@ fn identify<'a>(item: &'a Value, key: Option<&str>) -> Result<&'a Value, PatchEr
     }
 }
 
-fn is_same(a: &Value, b: &Value, key: Option<&str>) -> bool {
-    match (key, a, b) {
-        (Some(key), Value::Object(a), Value::Object(b)) => match (a.get(key), b.get(key)) {
-            (Some(a), Some(b)) => equal(a, b),
-            _ => false,
-        },
-        _ => equal(a, b),
+/// What elements that are the same have in common: whether they are objects, and what [`identify`] gives.
+type Identity<'a> = (bool, ElementRef<'a>);
+
+fn identity<'a>(item: &'a Value, key: Option<&str>) -> Option<Identity<'a>> {
+    Some((
+        item.is_object(),
+        ElementRef::Value(identify(item, key).ok()?),
+    ))
+}
+
+/// Where the elements of a list are; of duplicates the first.
+struct Places<'a> {
+    key: Option<&'a str>,
+    places: BTreeMap<Identity<'a>, usize>,
+}
+
+impl<'a> Places<'a> {
+    fn new(items: impl IntoIterator<Item = &'a Value>, key: Option<&'a str>) -> Self {
+        let mut all = Self {
+            key,
+            places: BTreeMap::new(),
+        };
+        for (place, item) in items.into_iter().enumerate() {
+            all.enter(item, place);
+        }
+        all
+    }
+
+    /// The place that an element has, which is this one if it had none.
+    fn enter(&mut self, item: &'a Value, place: usize) -> usize {
+        identity(item, self.key).map_or(place, |identity| {
+            *self.places.entry(identity).or_insert(place)
+        })
+    }
+
+    fn of(&self, item: &Value) -> Option<usize> {
+        self.places.get(&identity(item, self.key)?).copied()
     }
 }
 
@@ -292,8 +328,9 @@ fn merge_lists(
     }
     if first != "object" {
         let mut merged = Vec::with_capacity(old.len() + new.len());
+        let mut seen = BTreeSet::new();
         for item in old.iter().chain(new) {
-            if !merged.iter().any(|other| equal(other, item)) {
+            if seen.insert(identity(item, None)) {
                 merged.push(item.clone());
             }
         }
@@ -306,21 +343,17 @@ fn merge_lists(
         ));
     };
     let (mut base, new) = without_special(old, new, key)?;
-    let place = base.clone();
+    let live = base.clone();
+    let mut places = Places::new(&live, Some(key));
     for item in &new {
         identify(item, Some(key))?;
-        match base
-            .iter()
-            .position(|other| is_same(other, item, Some(key)))
-        {
-            Some(found) => {
-                let live = std::mem::take(&mut base[found]);
-                base[found] = merge_maps(ty, live, item)?;
-            }
+        let place = places.enter(item, base.len());
+        match base.get_mut(place) {
+            Some(found) => *found = merge_maps(ty, found.take(), item)?,
             None => base.push(item.clone()),
         }
     }
-    Ok(in_order(base, order.unwrap_or(&new), &place, Some(key)))
+    Ok(in_order(base, order.unwrap_or(&new), &live, Some(key)))
 }
 
 /// Acts on the elements with a `$patch` directive: the live elements that stay, and the patch's other elements.
@@ -329,14 +362,14 @@ fn without_special(
     new: &[Value],
     key: &str,
 ) -> Result<(Vec<Value>, Vec<Value>), PatchError> {
-    let mut plain = Vec::new();
+    let (mut plain, mut deleted) = (Vec::new(), Vec::new());
     let mut is_replaced = false;
     for item in new {
         match item.get(PATCH) {
             None => plain.push(item.clone()),
             Some(directive) if directive == "delete" => {
                 identify(item, Some(key))?;
-                old.retain(|other| !is_same(other, item, Some(key)));
+                deleted.push(item);
             }
             Some(directive) if directive == "replace" => is_replaced = true,
             Some(directive) if directive == "merge" => {
@@ -354,24 +387,25 @@ fn without_special(
     if is_replaced {
         return Ok((plain, Vec::new()));
     }
+    let deleted = Places::new(deleted, Some(key));
+    old.retain(|item| deleted.of(item).is_none());
     Ok((old, plain))
 }
 
 /// Orders a merged list: what is in `patch` as there, the rest as in `live`, interleaved as the module says.
 fn in_order(merged: Vec<Value>, patch: &[Value], live: &[Value], key: Option<&str>) -> Vec<Value> {
-    let place =
-        |list: &[Value], item: &Value| list.iter().position(|other| is_same(other, item, key));
+    let (patch, live) = (Places::new(patch, key), Places::new(live, key));
     let (mut first, mut rest): (Vec<_>, Vec<_>) = merged
         .into_iter()
-        .partition(|item| place(patch, item).is_some());
-    first.sort_by_key(|item| place(patch, item));
-    rest.sort_by_key(|item| place(live, item));
+        .partition(|item| patch.of(item).is_some());
+    first.sort_by_cached_key(|item| patch.of(item));
+    rest.sort_by_cached_key(|item| live.of(item));
     let mut out = Vec::with_capacity(first.len() + rest.len());
     let mut rest = rest.into_iter().peekable();
     for item in first {
-        let here = place(live, &item);
+        let here = live.of(&item);
         while let Some(before) = rest.next_if(|other| {
-            here.is_some_and(|here| place(live, other).is_some_and(|there| there < here))
+            here.is_some_and(|here| live.of(other).is_some_and(|there| there < here))
         }) {
             out.push(before);
         }
