@@ -9,11 +9,12 @@ use std::{
     collections::{BTreeSet, HashMap, HashSet},
     future::Future,
     hash::Hash,
+    panic::AssertUnwindSafe,
     sync::Arc,
     time::Duration,
 };
 
-use futures::{StreamExt, stream::FuturesUnordered};
+use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
@@ -182,8 +183,10 @@ pub async fn run_ranked<K, R, F, Fut>(
             place.remove(&key);
             running.insert(key.clone());
             later.forget(&key);
-            let future = turn(key.clone());
-            turns.push(async move { (key, future.await) });
+            // What is stored comes back after a restart: a fault that one object brings out must not end the work on all
+            // others. The panic itself is told by the process.
+            let future = AssertUnwindSafe(turn(key.clone())).catch_unwind();
+            turns.push(async move { (key, future.await.unwrap_or(Turn::Failed)) });
         }
         let wake = later.next();
         tokio::select! {
@@ -423,5 +426,19 @@ mod tests {
         .await;
         assert_eq!(*count.lock(), 4);
         assert_eq!(began.elapsed(), Duration::from_millis(700));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_turn_that_panics_is_one_that_failed() {
+        let (due, stop, turns) = (Due::default(), CancellationToken::new(), Mutex::new(0));
+        due.mark(());
+        run(due, 1, stop.clone(), async |()| {
+            *turns.lock() += 1;
+            assert!(*turns.lock() > 1, "the first one panics");
+            stop.cancel();
+            Turn::Done
+        })
+        .await;
+        assert_eq!(*turns.lock(), 2);
     }
 }

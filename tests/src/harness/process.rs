@@ -122,6 +122,9 @@ impl Drop for Process {
                 self.name,
                 tail(&self.log).unwrap_or_default()
             );
+        } else if let Some((_, place)) = self.log().split_once(" panicked at ") {
+            // A program outlives the panic of a request or of a controller's turn. A test does not.
+            panic!("{} panicked at {place:.2000}", self.name);
         }
     }
 }
