@@ -355,7 +355,9 @@ impl Fleet {
 
     /// Reduces a Cluster's JSON.
     pub fn summarize(&self, json: &[u8]) -> Result<Summary, serde_json::Error> {
-        let slim: Slim<'_> = serde_json::from_slice(json)?;
+        // That it is UTF-8 is seen faster for all of it than string by string.
+        let json = std::str::from_utf8(json).map_err(serde::de::Error::custom)?;
+        let slim: Slim<'_> = serde_json::from_str(json)?;
         let finalizers = slim.metadata.finalizers.unwrap_or_default();
         let uid = slim.metadata.uid.unwrap_or_default();
         let apis = match slim.status.api_enablements {

@@ -77,7 +77,7 @@ pub fn validate(spec: &ClusterTopologySpec) -> Vec<FieldError> {
             &format!("must have at most {MOST_CELLS} items"),
         ));
     }
-    for (at, cell) in spec.cells.iter().enumerate() {
+    for (at, cell) in spec.cells.iter().enumerate().take(MOST_CELLS) {
         let path = format!("spec.cells[{at}].name");
         if cell.name.is_empty() {
             errors.push(FieldError::required(path, ""));

@@ -4,6 +4,9 @@ use evenkeel_shared::field::FieldError;
 use http::StatusCode;
 use serde_json::{Value, json};
 
+/// A failure names no further causes once it has so many bytes of them.
+pub(crate) const MAX_TOLD: usize = 1 << 20;
+
 /// A request that failed. `body()` is the Status that goes out.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Failure {
@@ -105,12 +108,15 @@ impl Failure {
     /// Validation failed: one cause per error. `kind` is the Kind, not the plural.
     pub fn invalid(group: &str, kind: &str, name: &str, errors: &[FieldError]) -> Self {
         // Each text once, though each cause stays: the reference server counts some checks twice.
-        let mut list: Vec<String> = Vec::new();
-        for text in errors.iter().map(ToString::to_string) {
-            if !list.contains(&text) {
-                list.push(text);
-            }
-        }
+        let mut bytes = 0;
+        let told = errors.iter().take_while(|error| {
+            let more = bytes + error.path.len() + error.message.len();
+            std::mem::replace(&mut bytes, more) < MAX_TOLD
+        });
+        let errors = &errors[..told.count()];
+        let mut seen = std::collections::HashSet::new();
+        let texts = errors.iter().map(ToString::to_string);
+        let list: Vec<_> = texts.filter(|text| seen.insert(text.clone())).collect();
         let text = if let [one] = list.as_slice() {
             one.clone()
         } else {

@@ -263,3 +263,85 @@ async fn what_is_wrong_with_a_definition_is_named() {
         assert!(found, "{field}: {causes:?}");
     }
 }
+
+/// A server with gadgets whose spec has this schema.
+async fn with_spec(schema: Value) -> Arc<Server> {
+    let attributes = attributes_of(Arc::new(Registry::new(small::kinds())));
+    let server = server(&Store::in_memory(StoreOptions::new(attributes)));
+    tokio::spawn(
+        Definitions::load(&server)
+            .expect("the kind")
+            .run(CancellationToken::new()),
+    );
+    ask(
+        &server,
+        "POST",
+        "/api/v1/namespaces",
+        json!({"metadata": {"name": "a"}}),
+    )
+    .await;
+    let mut definition = gadgets(1);
+    definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"] = schema;
+    let (status, made) = ask(&server, "POST", DEFINITIONS, definition).await;
+    assert_eq!(status, StatusCode::CREATED, "{made}");
+    until(&server, "GET", GADGETS, StatusCode::OK).await;
+    server
+}
+
+async fn with_any_spec() -> Arc<Server> {
+    with_spec(json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true})).await
+}
+
+#[tokio::test]
+async fn nothing_is_stored_that_could_not_be_read_back() {
+    let server = with_any_spec().await;
+    let deep = |levels| (0..levels).fold(json!(1), |below, _| json!({"a": below}));
+    for (spec, want) in [
+        (deep(111), 413),
+        (json!({"$serde_json::private::RawValue": 1}), 400),
+        (deep(110), 201),
+    ] {
+        assert_eq!(
+            ask(&server, "POST", GADGETS, gadget("g", &spec)).await.0,
+            want
+        );
+    }
+    let (_, list) = ask(&server, "GET", GADGETS, Value::Null).await;
+    assert_eq!(list["items"][0]["spec"], deep(110));
+}
+
+#[tokio::test]
+async fn patches_do_not_grow_an_object_without_end() {
+    let server = with_any_spec().await;
+    ask(&server, "POST", GADGETS, gadget("g", &json!({}))).await;
+    for round in 0..6 {
+        let more = json!({"spec": {round.to_string(): "x".repeat(3_000_000)}});
+        let answer = server
+            .answer(request("PATCH", &format!("{GADGETS}/g"), &more))
+            .await;
+        assert_eq!(answer.status(), if round < 5 { 200 } else { 413 });
+    }
+}
+
+#[tokio::test]
+async fn defaults_of_defaults_do_not_take_all_memory() {
+    let text = json!({"type": "string", "default": "x".repeat(10_000)});
+    let schema = (0..12).fold(text, |below, _| {
+        json!({"type": "array", "default": vec![json!({}); 10], "items": {"type": "object", "properties": {"a": below}}})
+    });
+    let server = with_spec(schema).await;
+    let (status, _) = ask(&server, "POST", GADGETS, gadget("g", &json!([{}]))).await;
+    assert_eq!(status, StatusCode::PAYLOAD_TOO_LARGE);
+}
+
+#[tokio::test]
+async fn thousands_of_faults_make_an_answer_of_bounded_size() {
+    let server = with_any_spec().await;
+    let owners = (0..30_000).map(|uid| json!({"uid": uid.to_string(), "controller": true}));
+    let mut object = gadget("g", &json!({}));
+    object["metadata"]["ownerReferences"] = owners.collect();
+    let answer = server.answer(request("POST", GADGETS, &object)).await;
+    assert_eq!(answer.status(), StatusCode::UNPROCESSABLE_ENTITY);
+    let bytes = answer.into_body().collect().await.unwrap().to_bytes();
+    assert!(bytes.len() < 8 << 20, "{}", bytes.len());
+}

@@ -221,6 +221,12 @@ pub trait Strategy: Send + Sync {
         &[]
     }
 
+    /// Large fields that a write of the status need not read when it leaves them as they are: no default, rule or
+    /// admission of such a write looks from them at others or from others at them, and none is selectable or converted.
+    fn independent_fields(&self) -> &'static [crate::object::parse::Path] {
+        &[]
+    }
+
     /// Kinds whose dependents stay when a DELETE does not say what becomes of them: the text of the warning that goes
     /// with it, empty when there is none.
     fn orphans_by_default(&self) -> Option<&'static str> {

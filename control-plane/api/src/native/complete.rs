@@ -47,12 +47,7 @@ fn fields_of(message: MessageId, object: &mut Map<String, Value>, root: bool, st
             _ => {}
         }
     }
-    for (name, field) in table.fields(message) {
-        let form = match field.count {
-            Count::Kept | Count::Written => Some(field.form),
-            Count::KeptList | Count::KeptMap | Count::Nullable => None,
-            Count::One | Count::Optional | Count::List | Count::Map => continue,
-        };
+    for &(name, form) in table.always(message) {
         if counts(name) && !object.contains_key(name) {
             object.insert(name.into(), form.map_or(Value::Null, zero));
         }

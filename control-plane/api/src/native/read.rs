@@ -1,8 +1,7 @@
 //! What decoding makes of a value.
 
-use std::fmt::Write as _;
-
 use evenkeel_shared::quantity::Quantity;
+use serde::Deserialize as _;
 use serde_json::{Map, Value};
 
 use super::{Mismatch, moment};
@@ -32,46 +31,59 @@ pub(crate) fn read(message: MessageId, object: &mut Value) -> Result<Vec<String>
 
 #[derive(Default)]
 struct Reader {
-    /// The path of what is being read, with list indices.
-    path: String,
-    /// The same without them.
-    names: String,
+    /// What the decoder calls the fields that lead to what is being read.
+    names: Vec<&'static str>,
+    /// Their paths grow at the front on the way back: nearly always there are none.
     unknown: Vec<String>,
     mismatches: Vec<Mismatch>,
 }
 
 impl Reader {
+    /// Reads what is one step below, and puts the step before the paths of what is found there.
+    fn below<T>(&mut self, step: impl Fn() -> String, read: impl FnOnce(&mut Self) -> T) -> T {
+        let (unknown, mismatches) = (self.unknown.len(), self.mismatches.len());
+        let outcome = read(self);
+        let mismatches = self.mismatches[mismatches..]
+            .iter_mut()
+            .map(|one| &mut one.path);
+        for path in self.unknown[unknown..].iter_mut().chain(mismatches) {
+            path.insert_str(0, &step());
+        }
+        outcome
+    }
+
     fn fields(&mut self, message: MessageId, object: &mut Map<String, Value>, root: bool) {
         // Whole objects within others, such as claims, name their version and kind too.
         let named = |name| Table::get().named(message, name).is_some();
-        let is_object = root || (named("metadata") && named("status"));
-        object.retain(|name, value| {
-            let is_type = is_object && matches!(name.as_str(), "apiVersion" | "kind");
-            if is_type || (root && name == "metadata") {
-                return true;
-            }
-            let (path, names) = (self.path.len(), self.names.len());
-            let known = Table::get().placed(message, name);
-            for text in [&mut self.path, &mut self.names] {
-                if !text.is_empty() {
-                    text.push('.');
-                }
-            }
-            self.path.push_str(name);
-            // Structs that are embedded have names for the decoder.
-            if let Some((_, of)) = known.filter(|(_, of)| *of != message) {
-                self.names.push_str(Table::get().short_name(of));
-                self.names.push('.');
-            }
-            self.names.push_str(name);
-            let keep = known.is_some_and(|(field, _)| self.field(message, field, value));
-            if known.is_none() && self.unknown.len() < NAMED {
-                self.unknown.push(self.path.clone());
-            }
-            self.path.truncate(path);
-            self.names.truncate(names);
-            keep
+        let is_object = || root || (named("metadata") && named("status"));
+        let dot = if root { "" } else { "." };
+        object.retain(|name, value| match name.as_str() {
+            "apiVersion" | "kind" if is_object() => true,
+            "metadata" if root => true,
+            name => self.below(
+                || format!("{dot}{name}"),
+                |reader| reader.named(message, name, value),
+            ),
         });
+    }
+
+    /// Reads what an object has under a name; whether it stays.
+    fn named(&mut self, message: MessageId, name: &str, value: &mut Value) -> bool {
+        let Some((field, of)) = Table::get().placed(message, name) else {
+            if self.unknown.len() < NAMED {
+                self.unknown.push(String::new());
+            }
+            return false;
+        };
+        let above = self.names.len();
+        // Structs that are embedded have names for the decoder.
+        if of != message {
+            self.names.push(Table::get().short_name(of));
+        }
+        self.names.extend(field.name);
+        let stays = self.field(message, field, value);
+        self.names.truncate(above);
+        stays
     }
 
     /// Reads a field's value; whether it stays.
@@ -81,21 +93,20 @@ impl Reader {
         }
         match (field.count, &mut *value) {
             (Count::List | Count::KeptList, Value::Array(items)) => {
-                let end = self.path.len();
                 for (index, item) in items.iter_mut().enumerate() {
-                    let _ = write!(self.path, "[{index}]");
-                    self.one(within, field, item, false);
-                    self.path.truncate(end);
+                    self.below(
+                        || format!("[{index}]"),
+                        |reader| reader.one(within, field, item, false),
+                    );
                 }
                 field.count == Count::KeptList || !items.is_empty()
             }
             (Count::Map | Count::KeptMap, Value::Object(entries)) => {
-                let end = self.path.len();
                 for (key, item) in entries.iter_mut() {
-                    self.path.push('.');
-                    self.path.push_str(key);
-                    self.one(within, field, item, false);
-                    self.path.truncate(end);
+                    self.below(
+                        || format!(".{key}"),
+                        |reader| reader.one(within, field, item, false),
+                    );
                 }
                 field.count == Count::KeptMap || !entries.is_empty()
             }
@@ -161,7 +172,7 @@ impl Reader {
                 "json: cannot unmarshal {} into Go value of type string",
                 crate::object::typed::type_name(other)
             )),
-            (Form::Quantity, other) => match serde_json::from_value::<Quantity>(other.clone()) {
+            (Form::Quantity, other) => match Quantity::deserialize(&*other) {
                 Ok(quantity) => {
                     *other = quantity.to_string().into();
                     None
@@ -180,13 +191,13 @@ impl Reader {
 
     fn wrong(&mut self, found: &Value, within: MessageId, field: &Field, whole: bool) {
         let within = Table::get().short_name(within);
-        let mismatch = Mismatch::of_field(found, within, &self.names, field, whole);
+        let mismatch = Mismatch::of_field(found, within, &self.names.join("."), field, whole);
         self.note(mismatch);
     }
 
     fn note(&mut self, mismatch: Mismatch) {
         if self.mismatches.len() < COMPARED {
-            let path = self.path.clone();
+            let path = String::new();
             self.mismatches.push(Mismatch { path, ..mismatch });
         }
     }

@@ -9,7 +9,10 @@ use bytes::{BufMut, Bytes, BytesMut};
 use evenkeel_store::{Attributes, Body, Object, Resource};
 use serde_json::{Map, Value};
 
-use super::meta;
+use super::{
+    meta,
+    parse::{EACH, Path, below, ends, parse},
+};
 use crate::kind::{Conversion, Kind, Registry};
 
 /// `{"apiVersion":"v1","kind":"Secret",`: how every object of a kind begins.
@@ -23,13 +26,18 @@ fn head_of(api_version: &str, kind: &str) -> String {
 
 /// Encodes an object for the store. `metadata.resourceVersion` is left out: the commit knows it.
 pub fn encode(object: &Value, kind: &Kind) -> Body {
+    encode_sparse(object, kind, &[])
+}
+
+/// The same for what came of [`decode_sparse`]. Strings at these paths are JSON that this server wrote.
+pub(crate) fn encode_sparse(object: &Value, kind: &Kind, verbatim: &[Path]) -> Body {
     match &kind.conversion {
-        None => encode_as(object, kind, &head(kind)),
+        None => encode_as(object, kind, &head(kind), verbatim),
         Some(conversion) => {
             let mut stored = object.clone();
             conversion.store(&mut stored);
             let head = head_of(conversion.storage_version(), kind.kind);
-            encode_as(&stored, kind, &head)
+            encode_as(&stored, kind, &head, verbatim)
         }
     }
 }
@@ -42,7 +50,7 @@ thread_local! {
 /// A thread keeps no larger one.
 const LARGEST_SCRATCH: usize = 64 * 1024;
 
-fn encode_as(object: &Value, kind: &Kind, head: &str) -> Body {
+fn encode_as(object: &Value, kind: &Kind, head: &str, verbatim: &[Path]) -> Body {
     let mut json = SCRATCH.take();
     json.clear();
     json.extend_from_slice(head.as_bytes());
@@ -50,12 +58,22 @@ fn encode_as(object: &Value, kind: &Kind, head: &str) -> Body {
     let version_at = json.len();
     let empty = Map::new();
     let metadata = meta::metadata(object).unwrap_or(&empty);
-    fields(&mut json, metadata, &["resourceVersion"]);
+    fields(
+        &mut json,
+        metadata,
+        &["resourceVersion"],
+        &below(verbatim, "metadata"),
+    );
     json.push(b'}');
     if let Some(object) = object.as_object() {
         let mark = json.len();
         json.push(b',');
-        fields(&mut json, object, &["apiVersion", "kind", "metadata"]);
+        fields(
+            &mut json,
+            object,
+            &["apiVersion", "kind", "metadata"],
+            verbatim,
+        );
         if json.len() == mark + 1 {
             json.truncate(mark);
         }
@@ -72,7 +90,7 @@ fn encode_as(object: &Value, kind: &Kind, head: &str) -> Body {
     }
 }
 
-fn fields(json: &mut Vec<u8>, object: &Map<String, Value>, without: &[&str]) {
+fn fields(json: &mut Vec<u8>, object: &Map<String, Value>, without: &[&str], verbatim: &[Path]) {
     let mut first = true;
     for (name, value) in object {
         if without.contains(&name.as_str()) {
@@ -82,13 +100,34 @@ fn fields(json: &mut Vec<u8>, object: &Map<String, Value>, without: &[&str]) {
             json.push(b',');
         }
         first = false;
-        write(json, &Value::String(name.clone()));
+        write(json, name);
         json.push(b':');
-        write(json, value);
+        write_sparse(json, value, &below(verbatim, name));
     }
 }
 
-fn write(json: &mut Vec<u8>, value: &Value) {
+fn write_sparse(json: &mut Vec<u8>, value: &Value, verbatim: &[Path]) {
+    match value {
+        Value::String(text) if ends(verbatim) => json.extend_from_slice(text.as_bytes()),
+        Value::Object(object) if !verbatim.is_empty() => {
+            json.push(b'{');
+            fields(json, object, &[], verbatim);
+            json.push(b'}');
+        }
+        Value::Array(items) if !verbatim.is_empty() => {
+            let verbatim = below(verbatim, EACH);
+            json.push(b'[');
+            for (place, item) in items.iter().enumerate() {
+                json.extend((place > 0).then_some(b','));
+                write_sparse(json, item, &verbatim);
+            }
+            json.push(b']');
+        }
+        _ => write(json, value),
+    }
+}
+
+fn write(json: &mut Vec<u8>, value: &impl serde::Serialize) {
     // Writing a Value into memory has no way to fail: its keys are text and its numbers are finite.
     let _ = serde_json::to_writer(json, value);
 }
@@ -155,7 +194,12 @@ pub fn attributes_of(registry: Arc<Registry>) -> evenkeel_store::AttributesOf {
 /// A stored object as a value, in the version of `kind`. What the store holds was encoded by this server; anything else
 /// there is a damaged store and reads as `null`.
 pub fn decode(object: &Object, kind: &Kind) -> Value {
-    let mut value = parse(&object.json).unwrap_or_default();
+    decode_sparse(object, kind, &[])
+}
+
+/// The same, with what is at these paths as strings of JSON.
+pub(crate) fn decode_sparse(object: &Object, kind: &Kind, verbatim: &[Path]) -> Value {
+    let mut value = parse(&object.json, verbatim).map_or(Value::Null, |parsed| parsed.value);
     if let Some(conversion) = conversion_on_read(kind) {
         conversion.read(&mut value);
     }
@@ -166,11 +210,6 @@ pub fn decode(object: &Object, kind: &Kind) -> Value {
         fields.insert("kind".into(), kind.kind.into());
     }
     value
-}
-
-/// Reads JSON. That it is UTF-8 is seen faster for all of it than string by string.
-pub(crate) fn parse(text: &[u8]) -> serde_json::Result<Value> {
-    std::str::from_utf8(text).map_or_else(|_| serde_json::from_slice(text), serde_json::from_str)
 }
 
 /// The conversion of a kind whose stored objects may differ from what it serves.
@@ -187,7 +226,7 @@ pub fn served(object: &Arc<Object>, kind: &Kind) -> Arc<Object> {
         return Arc::clone(object);
     }
     let value = decode(object, kind);
-    let body = encode_as(&value, kind, &head(kind));
+    let body = encode_as(&value, kind, &head(kind), &[]);
     let (key, revision, created) = (object.key.clone(), object.revision, object.created);
     let mut served = Object::assemble(key, body, revision, created);
     served.attributes = Arc::clone(&object.attributes);

@@ -120,20 +120,16 @@ pub fn drop_empty(object: &mut Value) {
         "creationTimestamp",
         "deletionGracePeriodSeconds",
     ];
-    let metadata = metadata_mut(object);
-    for field in OMITTED {
-        let empty = match metadata.get(field) {
-            Some(Value::Null) => true,
-            Some(Value::String(text)) => text.is_empty(),
-            Some(Value::Array(items)) => items.is_empty(),
-            Some(Value::Object(entries)) => entries.is_empty(),
+    metadata_mut(object).retain(|field, value| {
+        let empty = match value {
+            Value::Null => true,
+            Value::String(text) => text.is_empty(),
+            Value::Array(items) => items.is_empty(),
+            Value::Object(entries) => entries.is_empty(),
             _ => false,
         };
-        if empty {
-            metadata.remove(field);
-        }
-    }
-    metadata.remove("selfLink");
+        field != "selfLink" && !(empty && OMITTED.contains(&field.as_str()))
+    });
 }
 
 /// Whether two values differ in at most these fields, which either may lack.

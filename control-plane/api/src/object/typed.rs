@@ -90,11 +90,12 @@ pub fn metadata(object: &mut Value, builtin: bool) -> Result<Vec<String>, String
 }
 
 fn wrong(name: &str, value: &Value, type_: Type, builtin: bool) -> Option<String> {
-    let field = if builtin {
-        format!("ObjectMeta.metadata.{name}")
+    let within = if builtin {
+        "ObjectMeta.metadata"
     } else {
-        format!("ObjectMeta.{name}")
+        "ObjectMeta"
     };
+    let field = format_args!("{within}.{name}");
     let mismatch = |value: &Value, wanted: &str| {
         let found = type_name(value);
         Some(format!(

@@ -4,7 +4,7 @@ use evenkeel_shared::{field::FieldError, syntax};
 use serde_json::{Value, json};
 
 use super::{meta, names};
-use crate::kind::Kind;
+use crate::{failure::MAX_TOLD, kind::Kind};
 
 /// The annotations of one object, keys and values together, in bytes.
 const MAX_ANNOTATIONS: usize = 256 * 1024;
@@ -94,6 +94,7 @@ fn annotations(object: &Value, errors: &mut Vec<FieldError>) {
 fn owner_references(object: &Value, errors: &mut Vec<FieldError>) {
     const PATH: &str = "metadata.ownerReferences";
     let references = meta::list(object, "ownerReferences");
+    let mut shown = 0;
     let mut controller: Option<&Value> = None;
     for reference in references {
         let text = |field: &str| {
@@ -128,6 +129,10 @@ fn owner_references(object: &Value, errors: &mut Vec<FieldError>) {
         }
         if reference.get("controller") == Some(&Value::Bool(true)) {
             if let Some(first) = controller {
+                // Each of these errors shows the whole list.
+                if shown >= MAX_TOLD {
+                    continue;
+                }
                 let named = |reference: &Value| {
                     format!(
                         "{}/{}",
@@ -140,6 +145,7 @@ fn owner_references(object: &Value, errors: &mut Vec<FieldError>) {
                     .map(in_order)
                     .collect::<Vec<_>>()
                     .join(",");
+                shown += all.len();
                 errors.push(invalid_text(
                     PATH,
                     &format!("[{all}]"),
@@ -271,7 +277,7 @@ pub fn metadata_update(new: &Value, old: &Value, kind: &Kind) -> Vec<FieldError>
 /// Owner references of the same owner are kept once; what the client is to be warned of.
 pub fn dedup_owners(object: &mut Value) -> Option<String> {
     let references = meta::list(object, "ownerReferences");
-    let mut seen: Vec<&str> = Vec::new();
+    let mut seen = std::collections::BTreeSet::new();
     let mut twice: Vec<&str> = Vec::new();
     let mut kept = Vec::new();
     for reference in references {
@@ -279,11 +285,10 @@ pub fn dedup_owners(object: &mut Value) -> Option<String> {
             .get("uid")
             .and_then(Value::as_str)
             .unwrap_or_default();
-        if seen.contains(&uid) {
-            twice.push(uid);
-        } else {
-            seen.push(uid);
+        if seen.insert(uid) {
             kept.push(reference.clone());
+        } else {
+            twice.push(uid);
         }
     }
     if twice.is_empty() {

@@ -21,7 +21,11 @@ use super::{
     reset,
     typed::{field_set, validate},
 };
-use crate::schema::{Form, Ty, TypeRef};
+use crate::{
+    failure::MAX_TOLD,
+    object::parse::untrusted,
+    schema::{Form, Ty, TypeRef},
+};
 
 /// The annotation in which kubectl's client-side apply keeps its last configuration.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -65,15 +69,15 @@ pub fn apply(
     let reset = reset::fields(ty, manager);
     let mut state = State::new(ty, live, config, manager);
     let own = state.owners.entry(manager, Operation::Apply);
-    let last = state.owners.entries[own].copied();
     let set = field_set(ty.ty(), config)
         .without(&reset)
         .difference(reset::untracked());
 
     let mut new = without_managed_fields(&state.live);
     let mut changed = merge(ty.ty(), &mut new, config);
-    let is_same_set = last == set;
-    if !is_same_set && !last.is_subset(&set) {
+    let last = state.owners.entries[own].other_than(&set);
+    let is_same_set = last.is_none();
+    if let Some(last) = last.filter(|last| !last.is_subset(&set)) {
         let mut managed = field_set(ty.ty(), config).without(&reset);
         for (place, entry) in state.owners.entries.iter_mut().enumerate() {
             if place != own {
@@ -300,9 +304,15 @@ fn drop_nulls(ty: Ty<'_>, value: &mut Value) {
                 // A map of values: null is the zero value there, not absence.
                 return;
             }
-            fields.retain(|_, value| !value.is_null());
-            for (name, value) in fields {
-                drop_nulls(ty.child(map, name), value);
+            let mut has_nulls = false;
+            for (name, value) in fields.iter_mut() {
+                has_nulls |= value.is_null();
+                if value.is_object() || value.is_array() {
+                    drop_nulls(ty.child(map, name), value);
+                }
+            }
+            if has_nulls {
+                fields.retain(|_, value| !value.is_null());
             }
         }
         Form::List(list) => {
@@ -318,7 +328,7 @@ fn drop_nulls(ty: Ty<'_>, value: &mut Value) {
 fn allowed_by_last_applied(ty: &TypeRef, live: &Value) -> FieldSet {
     let Some(last) = live["metadata"]["annotations"][LAST_APPLIED]
         .as_str()
-        .and_then(|text| serde_json::from_str::<Value>(text).ok())
+        .and_then(|text| untrusted(text).ok())
         .filter(|last| validate(ty.ty(), last).is_ok())
     else {
         return FieldSet::default();
@@ -383,14 +393,15 @@ fn print(entry: &Entry<'_>) -> String {
 
 fn list(mut conflicts: Vec<(&Entry<'_>, FieldSet)>) -> Vec<Conflict> {
     conflicts.sort_by_cached_key(|(entry, _)| entry.identity());
-    let mut out = Vec::new();
+    let (mut out, mut told) = (Vec::new(), 0);
     for (entry, fields) in conflicts {
         let manager = print(entry);
         fields.for_each_path(&mut |path| {
-            out.push(Conflict {
-                manager: manager.clone(),
-                path: PathText(path).to_string(),
-            });
+            if told < MAX_TOLD {
+                let (manager, path) = (manager.clone(), PathText(path).to_string());
+                told += manager.len() + path.len();
+                out.push(Conflict { manager, path });
+            }
         });
     }
     out

@@ -60,6 +60,10 @@ fn merge_maps(
 }
 
 fn merge_lists(ty: Ty<'_>, list: &ListType, live: &mut Vec<Value>, config: &[Value]) -> bool {
+    // Most lists are as they were, which is seen sooner without their keys.
+    if live == config {
+        return false;
+    }
     if let Some(places) = places(list, live, config) {
         let element = ty.at(list.element);
         let mut changed = false;

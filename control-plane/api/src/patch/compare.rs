@@ -183,17 +183,23 @@ fn maps(ty: Ty<'_>, map: &MapType, old: Option<&Value>, new: Option<&Value>) -> 
             out.push(&|| PathElement::Field(name.into()), change);
         }
     };
-    for (name, old) in old_fields.into_iter().flatten() {
-        one(
-            name,
-            Some(old),
-            new_fields.and_then(|fields| fields.get(name)),
-        );
-    }
+    // Both are sorted by name.
+    let mut olds = old_fields.into_iter().flatten().peekable();
     for (name, new) in new_fields.into_iter().flatten() {
-        if old_fields.is_none_or(|fields| !fields.contains_key(name)) {
-            one(name, None, Some(new));
+        let mut before = None;
+        while before.is_none()
+            && let Some((other, old)) = olds.next_if(|(other, _)| *other <= name)
+        {
+            if other == name {
+                before = Some(old);
+            } else {
+                one(other, Some(old), None);
+            }
         }
+        one(name, before, Some(new));
+    }
+    for (name, old) in olds {
+        one(name, Some(old), None);
     }
     // Zero values that are written in neither object still come and go with their parent.
     if old_fields.is_some() != new_fields.is_some() {

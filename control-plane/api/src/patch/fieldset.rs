@@ -4,7 +4,7 @@ use std::{cmp::Ordering, fmt};
 
 use serde_json::{Map, Value};
 
-use super::path::PathElement;
+use super::path::{PathElement, push_escaped};
 use crate::schema::{ANY, Ty};
 
 /// fieldsV1 that is nested deeper than this is refused.
@@ -35,6 +35,11 @@ impl FieldsError {
 }
 
 impl FieldSet {
+    /// An empty one, with room for so many nodes.
+    pub(crate) fn with_capacity(nodes: usize) -> Self {
+        Self(Vec::with_capacity(nodes))
+    }
+
     /// Whether there is no path in it.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -308,6 +313,50 @@ impl FieldSet {
         Value::Object(out)
     }
 
+    /// The text of the fieldsV1 object, as the store has it.
+    pub(crate) fn to_text(&self) -> String {
+        let mut text = String::with_capacity(1024);
+        self.write_text(false, &mut text);
+        text
+    }
+
+    fn write_text(&self, member: bool, text: &mut String) {
+        if self.is_empty() {
+            return text.push_str("{}");
+        }
+        text.push_str(if member { "{\".\":{}," } else { "{" });
+        let mut write = |lead: &str, key: &str, node: &Node| {
+            text.push_str(lead);
+            push_escaped(text, key);
+            text.push_str("\":");
+            node.children.write_text(node.member, text);
+            text.push(',');
+        };
+        // Fields come first, in the order of their keys. The other elements are sorted by value, and 9 is before 10.
+        let mut others = Vec::new();
+        for node in &self.0 {
+            match &node.element {
+                PathElement::Field(name) => write("\"f:", name, node),
+                other => others.push((other.to_key(), node)),
+            }
+        }
+        others.sort_by(|(a, _), (b, _)| a.cmp(b));
+        for (key, node) in others {
+            write("\"", &key, node);
+        }
+        text.pop();
+        text.push('}');
+    }
+
+    /// Whether the text of a fieldsV1 object has the names of all the fields that lead to one of these paths. Most do not.
+    pub(crate) fn may_meet(&self, text: &str) -> bool {
+        self.0.iter().any(|node| {
+            let mut key = String::new();
+            push_escaped(&mut key, &node.element.to_key());
+            text.contains(&key) && (node.member || node.children.may_meet(text))
+        })
+    }
+
     /// Whether a fieldsV1 object, as this module writes it, has a path of this set. Nothing is parsed.
     pub(crate) fn meets(&self, fields: &Value) -> bool {
         let Some(fields) = fields.as_object() else {
@@ -330,5 +379,22 @@ pub(crate) struct PathText<'a>(pub &'a [&'a PathElement]);
 impl fmt::Display for PathText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|element| element.fmt(f))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_text_of_a_set_is_that_of_its_value() {
+        let fields = json!({"f:a\"\\\n\u{1}é": {}, "f:b": {
+            ".": {}, "f:c": {}, "i:10": {}, "i:9": {}, "v:\"\\\"\"": {}, "v:1": {},
+            "k:{\"port\":10}": {".": {}, "f:port": {}}, "k:{\"port\":9}": {"f:name": {}},
+        }});
+        let set = FieldSet::from_fields_v1(&fields).unwrap();
+        assert_eq!(set.to_text(), fields.to_string());
     }
 }

@@ -5,11 +5,17 @@
 use serde_json::{Map, Value};
 
 use super::{PatchError, golang};
-use crate::request::body;
+use crate::{
+    object::{
+        bounds::{Extent, MAX_DEPTH},
+        parse::{RESERVED, untrusted},
+    },
+    request::body,
+};
 
 /// Operations that a patch may have.
 pub const MAX_OPERATIONS: usize = 10_000;
-/// What `copy` operations may add to an object, in bytes of JSON.
+/// What operations may copy, or move further down, in bytes of JSON.
 const MAX_COPIED_BYTES: usize = 3 << 20;
 
 /// Applies the patch in a request body.
@@ -68,7 +74,7 @@ fn misread(operation: &Value) -> Option<PatchError> {
 
 /// The paths of what operations have and none of them reads.
 pub(super) fn unknown_fields(text: &[u8]) -> Vec<String> {
-    let Ok(Value::Array(operations)) = serde_json::from_slice::<Value>(text) else {
+    let Ok(Value::Array(operations)) = untrusted(text) else {
         return Vec::new();
     };
     let known = ["op", "path", "from", "value"];
@@ -90,30 +96,47 @@ struct Document {
 }
 
 impl Document {
+    fn copy(&mut self, path: &str, value: Value) -> Option<()> {
+        self.copied += Extent::of(&value).bytes;
+        (self.copied <= MAX_COPIED_BYTES).then(|| self.put(path, value, Place::add))?
+    }
+
+    /// The depth is kept at every step: a dozen copies into each other would be more than any stack holds.
+    fn put<'a>(
+        &'a mut self,
+        path: &str,
+        value: Value,
+        how: fn(Place<'a>, Value) -> Option<()>,
+    ) -> Option<()> {
+        if steps(path) + Extent::of(&value).depth > MAX_DEPTH + 1 {
+            return None;
+        }
+        how(Place::of(&mut self.root, path)?, value)
+    }
+
     /// Does one operation; `None` when it does not fit.
     fn change(&mut self, operation: &Map<String, Value>) -> Option<()> {
         let text = |name: &str| operation.get(name).and_then(Value::as_str);
         let value = || operation.get("value").cloned().unwrap_or_default();
         let (kind, path) = (text("op")?, text("path"));
         match kind {
-            "add" => Place::of(&mut self.root, path?)?.add(value()),
+            "add" => self.put(path?, value(), Place::add),
             "remove" => Place::of(&mut self.root, path?)?.remove().map(drop),
             "replace" if path?.is_empty() => {
                 let value = value();
                 (value.is_object() || value.is_array()).then(|| self.root = value)
             }
-            "replace" => Place::of(&mut self.root, path?)?.set(value()),
+            "replace" => self.put(path?, value(), Place::set),
             "move" => {
                 let value = Place::of(&mut self.root, text("from")?)?.remove()?;
-                Place::of(&mut self.root, path?)?.add(value)
+                if steps(path?) <= steps(text("from")?) {
+                    return Place::of(&mut self.root, path?)?.add(value);
+                }
+                self.copy(path?, value)
             }
             "copy" => {
                 let value = Place::of(&mut self.root, text("from")?)?.get()?;
-                self.copied += size(&value);
-                if self.copied > MAX_COPIED_BYTES {
-                    return None;
-                }
-                Place::of(&mut self.root, path?)?.add(value)
+                self.copy(path?, value)
             }
             "test" if path?.is_empty() => (self.root == value()).then_some(()),
             "test" => (Place::of(&mut self.root, path?)?.get()? == value()).then_some(()),
@@ -131,7 +154,9 @@ enum Place<'a> {
 impl<'a> Place<'a> {
     /// `None`: what should hold it is not there, or holds nothing.
     fn of(root: &'a mut Value, path: &str) -> Option<Self> {
-        let (before, last) = path.rsplit_once('/')?;
+        let (before, last) = path
+            .rsplit_once('/')
+            .filter(|(_, last)| *last != RESERVED)?;
         let mut at = root;
         for step in before.split('/').skip(1) {
             let step = unescape(step);
@@ -210,17 +235,8 @@ fn unescape(step: &str) -> String {
     step.replace("~1", "/").replace("~0", "~")
 }
 
-/// About the bytes that a value takes as JSON.
-fn size(value: &Value) -> usize {
-    match value {
-        Value::String(text) => text.len() + 2,
-        Value::Array(items) => items.iter().map(size).sum::<usize>() + items.len() + 1,
-        Value::Object(fields) => fields
-            .iter()
-            .map(|(name, value)| name.len() + 4 + size(value))
-            .sum::<usize>(),
-        _ => 4,
-    }
+fn steps(path: &str) -> usize {
+    path.matches('/').count()
 }
 
 #[cfg(test)]
@@ -347,5 +363,24 @@ mod tests {
             patch.push(json!({"op": "copy", "from": "/a", "path": "/a/-"}));
         }
         assert_eq!(run(&object, &patch.into()), Err(PatchError::Rejected));
+    }
+
+    #[test]
+    fn operations_do_not_nest_an_object_deeper_than_a_stack_holds() {
+        let deep = (0..50).fold(json!({}), |below, _| json!({"a": below}));
+        let copies = (0..11).map(
+            |round| json!({"op": "copy", "from": "/a", "path": "/a".repeat((50 << round) + 1)}),
+        );
+        let moves = [
+            json!({"op": "add", "path": "/b", "value": deep}),
+            json!({"op": "move", "from": "/a", "path": format!("/b{}", "/a".repeat(51))}),
+            json!({"op": "move", "from": "/b", "path": "/a"}),
+        ];
+        let moves = moves.into_iter().cycle().take(3000);
+        for (patch, harmless) in [(copies.collect::<Vec<_>>(), 1), (moves.collect(), 3)] {
+            let run = |patch: &[Value]| apply(&deep, json!(patch).to_string().as_bytes());
+            assert!(run(&patch[..harmless]).is_ok());
+            assert_eq!(run(&patch), Err(PatchError::Rejected));
+        }
     }
 }

@@ -20,6 +20,8 @@ use crate::schema::TypeRef;
 
 /// Update entries that an object has at most.
 pub const MAX_UPDATE_ENTRIES: usize = 10;
+/// More entries than this in a request count as unreadable: each later write would compare all of them with each other.
+const MAX_SENT_ENTRIES: usize = 1000;
 /// The manager of entries that were merged because there were too many.
 pub const OLD_UPDATES: &str = "ancient-changes";
 /// The manager of everything that was there before the first apply to an untracked object.
@@ -52,7 +54,7 @@ impl Manager {
     }
 
     fn time(&self) -> String {
-        self.now.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
+        format!("{:.0}", self.now)
     }
 }
 
@@ -77,7 +79,13 @@ impl Operation {
 enum Fields<'a> {
     /// As this module wrote them.
     Written(&'a Value),
+    /// The same, still as the text that the store has.
+    Text(&'a str),
     Set(FieldSet),
+}
+
+fn written(text: &str) -> Value {
+    serde_json::from_str(text).unwrap_or_default()
 }
 
 /// One owner.
@@ -112,6 +120,7 @@ impl<'a> Entry<'a> {
             (text("manager"), text("apiVersion"), text("subresource"));
         let time = Some(text("time")).filter(|time| !time.is_empty());
         let fields = match entry.get("fieldsV1") {
+            Some(Value::String(text)) if is_ours => Fields::Text(text),
             Some(fields) if is_ours => Fields::Written(fields),
             Some(fields) => Fields::Set(FieldSet::from_fields_v1(fields)?),
             None => Fields::Set(FieldSet::default()),
@@ -126,7 +135,7 @@ impl<'a> Entry<'a> {
         })
     }
 
-    fn encode(self) -> Value {
+    fn encode(self, as_text: bool) -> Value {
         let mut out = Map::new();
         out.insert("manager".into(), self.manager.into());
         out.insert("operation".into(), self.operation.as_str().into());
@@ -137,6 +146,8 @@ impl<'a> Entry<'a> {
         out.insert("fieldsType".into(), "FieldsV1".into());
         let fields = match self.fields {
             Fields::Written(fields) => fields.clone(),
+            Fields::Text(text) => text.into(),
+            Fields::Set(set) if as_text => set.to_text().into(),
             Fields::Set(set) => set.to_fields_v1(),
         };
         out.insert("fieldsV1".into(), fields);
@@ -148,12 +159,12 @@ impl<'a> Entry<'a> {
 
     /// The parsed fields. What cannot be parsed owns nothing.
     pub(super) fn set(&mut self) -> &mut FieldSet {
-        if let Fields::Written(fields) = &self.fields {
-            self.fields = Fields::Set(FieldSet::from_fields_v1(fields).unwrap_or_default());
+        if !matches!(self.fields, Fields::Set(_)) {
+            self.fields = Fields::Set(self.copied());
         }
         match &mut self.fields {
             Fields::Set(set) => set,
-            Fields::Written(_) => unreachable!("parsed above"),
+            Fields::Written(_) | Fields::Text(_) => unreachable!("parsed above"),
         }
     }
 
@@ -161,7 +172,17 @@ impl<'a> Entry<'a> {
     pub(super) fn copied(&self) -> FieldSet {
         match &self.fields {
             Fields::Written(fields) => FieldSet::from_fields_v1(fields).unwrap_or_default(),
+            Fields::Text(text) => FieldSet::from_fields_v1(&written(text)).unwrap_or_default(),
             Fields::Set(set) => set.clone(),
+        }
+    }
+
+    /// The same, unless they are these.
+    pub(super) fn other_than(&self, fields: &FieldSet) -> Option<FieldSet> {
+        match self.fields {
+            // Writing is faster than reading.
+            Fields::Text(text) if fields.to_text() == text => None,
+            _ => Some(self.copied()).filter(|own| own != fields),
         }
     }
 
@@ -173,6 +194,7 @@ impl<'a> Entry<'a> {
     pub(super) fn meets(&self, fields: &FieldSet) -> bool {
         match &self.fields {
             Fields::Written(written) => fields.meets(written),
+            Fields::Text(text) => fields.may_meet(text) && fields.meets(&written(text)),
             Fields::Set(set) => !set.intersection(fields).is_empty(),
         }
     }
@@ -180,6 +202,7 @@ impl<'a> Entry<'a> {
     fn is_empty(&self) -> bool {
         match &self.fields {
             Fields::Written(written) => written.as_object().is_none_or(Map::is_empty),
+            Fields::Text(text) => !text.starts_with("{\""),
             Fields::Set(set) => set.is_empty(),
         }
     }
@@ -224,6 +247,8 @@ impl<'a> Entry<'a> {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Owners<'a> {
     pub entries: Vec<Entry<'a>>,
+    /// Their fields came as text, and go back so.
+    as_text: bool,
 }
 
 impl<'a> Owners<'a> {
@@ -232,11 +257,16 @@ impl<'a> Owners<'a> {
         let Value::Array(list) = list else {
             return Ok(Self::default());
         };
+        if !is_ours && list.len() > MAX_SENT_ENTRIES {
+            return Err(FieldsError::new("too many entries"));
+        }
         let mut owners = Self {
             entries: Vec::with_capacity(list.len() + 1),
+            as_text: false,
         };
         for entry in list {
             let entry = Entry::decode(entry, is_ours)?;
+            owners.as_text |= matches!(entry.fields, Fields::Text(_));
             match owners
                 .entries
                 .iter()
@@ -286,7 +316,12 @@ impl<'a> Owners<'a> {
                 entry.subresource.clone(),
             )
         });
-        Some(self.entries.into_iter().map(Entry::encode).collect())
+        Some(
+            self.entries
+                .into_iter()
+                .map(|entry| entry.encode(self.as_text))
+                .collect(),
+        )
     }
 
     /// The entry of this writer, made when it is missing.

@@ -2,7 +2,9 @@
 
 use std::{cmp::Ordering, fmt};
 
-use serde_json::{Map, Number, Value};
+use serde_json::{Number, Value};
+
+use crate::object::parse::untrusted;
 
 /// One step of a path.
 #[derive(Clone, Debug)]
@@ -32,10 +34,12 @@ impl PathElement {
         let (form, rest) = text.split_at_checked(2)?;
         match form {
             "f:" => Some(Self::Field(rest.into())),
-            "v:" => serde_json::from_str(rest).ok().map(Self::Value),
+            "v:" => untrusted(rest).ok().map(Self::Value),
             "i:" => rest.parse().ok().map(Self::Index),
             "k:" => {
-                let fields: Map<String, Value> = serde_json::from_str(rest).ok()?;
+                let Ok(Value::Object(fields)) = untrusted(rest) else {
+                    return None;
+                };
                 let mut fields = fields
                     .into_iter()
                     .map(|(name, value)| (name.into_boxed_str(), value))
@@ -59,7 +63,8 @@ impl PathElement {
             Self::Value(value) => format!("v:{value}"),
             Self::Index(place) => format!("i:{place}"),
             Self::Key(fields) => {
-                let mut text = String::from("k:{");
+                let mut text = String::with_capacity(64);
+                text.push_str("k:{");
                 for (place, (name, value)) in fields.iter().enumerate() {
                     if place > 0 {
                         text.push(',');
@@ -80,16 +85,23 @@ impl PathElement {
 
 /// Appends a JSON string.
 fn push_quoted(text: &mut String, value: &str) {
-    if value
-        .bytes()
-        .all(|byte| byte >= 0x20 && byte != b'"' && byte != b'\\')
-    {
-        text.push('"');
-        text.push_str(value);
-        text.push('"');
-    } else {
-        text.push_str(&Value::from(value).to_string());
+    text.push('"');
+    push_escaped(text, value);
+    text.push('"');
+}
+
+/// The same without its quotes.
+pub(super) fn push_escaped(text: &mut String, mut value: &str) {
+    let is_special = |byte: u8| byte < 0x20 || byte == b'"' || byte == b'\\';
+    while let Some(at) = value.bytes().position(is_special) {
+        text.push_str(&value[..at]);
+        match &value[at..=at] {
+            "\"" => text.push_str("\\\""),
+            rare => text.push_str(Value::from(rare).to_string().trim_matches('"')),
+        }
+        value = &value[at + 1..];
     }
+    text.push_str(value);
 }
 
 /// As conflicts print it: `.spec`, `[name="a"]`, `[="v"]`, `[3]`.

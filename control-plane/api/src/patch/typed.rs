@@ -72,6 +72,7 @@ fn fields_below(ty: Ty<'_>, value: &Value) -> (bool, FieldSet) {
                 .filter_map(|item| Some((element_key(list, item).ok()?, item)))
                 .collect::<Vec<_>>();
             items.sort_by(|(a, _), (b, _)| a.cmp(b));
+            set = FieldSet::with_capacity(items.len());
             for run in items.chunk_by(|(a, _), (b, _)| a == b) {
                 // Duplicates, which only older objects can have, are owned as a whole.
                 let below = match run {
@@ -80,12 +81,12 @@ fn fields_below(ty: Ty<'_>, value: &Value) -> (bool, FieldSet) {
                 };
                 set.push(run[0].0.to_owned(), true, below);
             }
-            set.sort();
         }
         Form::Map(map) => {
             if map.atomic {
                 return (true, set);
             }
+            set = FieldSet::with_capacity(value.as_object().map_or(0, serde_json::Map::len));
             for (name, value) in value.as_object().into_iter().flatten() {
                 let field = map.field(name);
                 let (leaf, below) = fields_below(ty.below(map, field), value);
@@ -101,7 +102,7 @@ fn fields_below(ty: Ty<'_>, value: &Value) -> (bool, FieldSet) {
 /// Checks that a value fits its type: what does not, in the reference server's words, as `.path: text`.
 pub(crate) fn validate(ty: Ty<'_>, value: &Value) -> Result<(), String> {
     let mut check = Check {
-        path: Vec::new(),
+        path: Vec::with_capacity(16),
         errors: Vec::new(),
     };
     check.value(ty, value);
@@ -119,7 +120,7 @@ const MAX_ERRORS: usize = 32;
 enum Step<'a> {
     Field(&'a str),
     Place(usize),
-    Element(ElementRef<'a>),
+    Element(&'a ListType, &'a Value),
 }
 
 impl fmt::Display for Step<'_> {
@@ -127,7 +128,9 @@ impl fmt::Display for Step<'_> {
         match self {
             Self::Field(name) => write!(f, ".{name}"),
             Self::Place(place) => write!(f, "[{place}]"),
-            Self::Element(element) => element.to_owned().fmt(f),
+            Self::Element(list, item) => {
+                element_key(list, item).map_or(Ok(()), |key| key.to_owned().fmt(f))
+            }
         }
     }
 }
@@ -206,11 +209,11 @@ impl<'a> Check<'a> {
                     return;
                 }
                 Ok(element) => {
-                    if !seen.insert(element.clone()) {
+                    if let Some(element) = seen.replace(element) {
                         let element = element.to_owned();
                         self.report(format_args!("duplicate entries for key {element}"));
                     }
-                    self.below(Step::Element(element), |check| {
+                    self.below(Step::Element(list, item), |check| {
                         check.value(ty.at(list.element), item);
                     });
                 }

@@ -170,7 +170,7 @@ fn value(form: Form, wire: Wire<'_>, before: Option<Value>) -> Result<Value, Dec
         }
         Form::Json => match part(wire, 1)?.map(bytes).transpose()? {
             None | Some([]) => Value::Null,
-            Some(json) => serde_json::from_slice(json)
+            Some(json) => crate::object::parse::untrusted(json)
                 .map_err(|error| DecodeError::Wire(format!("is not JSON: {error}")))?,
         },
         Form::Texts => {

@@ -3,6 +3,8 @@
 
 use std::{collections::HashMap, sync::OnceLock};
 
+use crate::schema::by_name;
+
 /// See the file's first lines for its form.
 static TEXT: &str = include_str!("messages.txt");
 
@@ -67,8 +69,10 @@ struct Message {
     name: &'static str,
     /// Sorted by number.
     fields: Vec<Field>,
-    /// Sorted by name, those of messages in place among them.
+    /// Sorted by length, then by name, those of messages in place among them.
     by_name: Vec<(&'static str, (MessageId, usize))>,
+    /// See [`Table::always`].
+    always: Vec<(&'static str, Option<Form>)>,
 }
 
 pub(crate) struct Table {
@@ -100,11 +104,7 @@ impl Table {
 
     /// The same, and the message that has it: this one, or one in place.
     pub fn placed(&self, message: MessageId, name: &str) -> Option<(&Field, MessageId)> {
-        let by_name = &self.messages[message.0].by_name;
-        let place = by_name
-            .binary_search_by_key(&name, |(known, _)| known)
-            .ok()?;
-        let (of, at) = by_name[place].1;
+        let (of, at) = *by_name(&self.messages[message.0].by_name, name)?;
         Some((self.messages[of.0].fields.get(at)?, of))
     }
 
@@ -112,6 +112,11 @@ impl Table {
     pub fn fields(&self, message: MessageId) -> impl Iterator<Item = (&'static str, &Field)> {
         let by_name = self.messages[message.0].by_name.iter();
         by_name.filter_map(|(name, (of, at))| Some((*name, self.messages[of.0].fields.get(*at)?)))
+    }
+
+    /// The fields that JSON has also when they are absent: as the zero of a form, or else as null.
+    pub fn always(&self, message: MessageId) -> &[(&'static str, Option<Form>)] {
+        &self.messages[message.0].always
     }
 
     /// `apps.v1.Deployment`.
@@ -146,13 +151,23 @@ impl Table {
                     name,
                     fields,
                     by_name: Vec::new(),
+                    always: Vec::new(),
                 }
             })
             .collect();
         let mut table = Self { ids, messages };
         for place in 0..table.messages.len() {
             let mut by_name = table.names(MessageId(place));
-            by_name.sort_unstable_by_key(|(name, _)| *name);
+            by_name.sort_unstable_by_key(|(name, _)| (name.len(), *name));
+            let always = by_name.iter().filter_map(|(name, (of, at))| {
+                let field = &table.messages[of.0].fields[*at];
+                match field.count {
+                    Count::Kept | Count::Written => Some((*name, Some(field.form))),
+                    Count::KeptList | Count::KeptMap | Count::Nullable => Some((*name, None)),
+                    Count::One | Count::Optional | Count::List | Count::Map => None,
+                }
+            });
+            table.messages[place].always = always.collect();
             table.messages[place].by_name = by_name;
         }
         table

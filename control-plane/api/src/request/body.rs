@@ -11,7 +11,7 @@ use crate::{
     failure::Failure,
     kind::Kind,
     native::Mismatch,
-    object::encode::parse,
+    object::parse::{Parsed, Untrusted, merged, parse},
     protobuf::{self, Decoder},
 };
 
@@ -65,16 +65,35 @@ pub fn unsupported_media() -> Failure {
 
 /// Reads a text as JSON; the error is in the words that clients know.
 pub fn json(text: &[u8]) -> Result<Value, String> {
-    parse(text).map_err(|error| syntax::problem(text).unwrap_or_else(|| error.to_string()))
+    json_with_repeats(text).map(|parsed| parsed.value)
+}
+
+fn json_with_repeats(text: &[u8]) -> Result<Parsed, String> {
+    parse(text, &[]).map_err(|error| syntax::problem(text).unwrap_or_else(|| error.to_string()))
 }
 
 /// Reads a text as YAML. JSON is YAML too, and is read as JSON.
 pub fn yaml(text: &[u8]) -> Result<Value, String> {
-    if text.first() == Some(&b'{')
-        && let Ok(value) = parse(text)
-    {
-        return Ok(value);
-    }
+    as_json(text).map_or_else(|| as_yaml(text), |parsed| Ok(parsed.value))
+}
+
+/// The same, and what is to be said of a key that it has more than once.
+pub(crate) fn yaml_with_repeats(text: &[u8]) -> Result<(Value, Option<String>), String> {
+    Ok(match as_json(text) {
+        Some(Parsed {
+            value,
+            repeats: false,
+        }) => (value, None),
+        Some(Parsed { value, .. }) => (value, repeated_key(text)),
+        None => (as_yaml(text)?, repeated_key(text)),
+    })
+}
+
+fn as_json(text: &[u8]) -> Option<Parsed> {
+    text.starts_with(b"{").then(|| parse(text, &[]).ok())?
+}
+
+fn as_yaml(text: &[u8]) -> Result<Value, String> {
     let text = std::str::from_utf8(text)
         .map_err(|_| "yaml: control characters are not allowed".to_owned())?;
     if text.trim().is_empty() {
@@ -87,11 +106,12 @@ pub fn yaml(text: &[u8]) -> Result<Value, String> {
     match serde_saphyr::from_str_with_options(text, options.clone()) {
         // The first document counts.
         Err(serde_saphyr::Error::MultipleDocuments { .. }) => {
-            serde_saphyr::from_multiple_with_options::<Value>(text, options)
+            serde_saphyr::from_multiple_with_options::<Untrusted>(text, options)
                 .map(|documents| documents.into_iter().next().unwrap_or_default())
         }
         read => read,
     }
+    .map(|Untrusted(value)| value)
     .map_err(|error| format!("yaml: {}", yaml_problem(&error.to_string())))
 }
 
@@ -120,7 +140,7 @@ fn yaml_problem(text: &str) -> String {
 
 /// The keys that a map of a YAML text has more than once, in the words that clients know: of a text of one line all of
 /// them, otherwise the first.
-pub(crate) fn repeated_key(text: &[u8]) -> Option<String> {
+fn repeated_key(text: &[u8]) -> Option<String> {
     if text.first() == Some(&b'{') {
         let keys = repeated::keys(text);
         if keys.is_empty() {
@@ -142,7 +162,7 @@ pub(crate) fn repeated_key(text: &[u8]) -> Option<String> {
         duplicate_keys: serde_saphyr::DuplicateKeyPolicy::Error,
         with_snippet: false,
     };
-    match serde_saphyr::from_str_with_options::<Value>(text, options) {
+    match serde_saphyr::from_str_with_options::<Untrusted>(text, options) {
         Err(serde_saphyr::Error::DuplicateMappingKey { key, location }) => {
             let key = key.unwrap_or_default();
             Some(format!(
@@ -223,22 +243,26 @@ pub fn object(text: &Bytes, media: Media, kind: &Kind) -> Result<Read, Failure> 
             summary(text)
         ))
     };
-    let value = match media {
-        Media::Json => json(text).map_err(|why| unrecognized(&no_version(&why)))?,
-        Media::Yaml => yaml(text).map_err(|why| unrecognized(&why))?,
-        Media::Protobuf => from_protobuf(text, kind)?,
+    let (value, repeated) = match media {
+        Media::Json => {
+            let parsed = json_with_repeats(text).map_err(|why| unrecognized(&no_version(&why)))?;
+            let repeated = parsed
+                .repeats
+                .then(|| repeated::complaints(text, Vec::new()));
+            (parsed.value, repeated.unwrap_or_default())
+        }
+        Media::Yaml => {
+            let (value, repeated) = yaml_with_repeats(text).map_err(|why| unrecognized(&why))?;
+            (value, Vec::from_iter(repeated))
+        }
+        Media::Protobuf => (from_protobuf(text, kind)?, Vec::new()),
         _ => return Err(unsupported_media()),
-    };
-    let repeated = match media {
-        Media::Json => repeated::complaints(text, Vec::new()),
-        Media::Yaml => repeated_key(text).into_iter().collect(),
-        _ => Vec::new(),
     };
     let value = match value {
         Value::Null if kind.builtin => json!({}),
         // A typed object is written to by both.
         _ if media == Media::Json && kind.builtin && !repeated.is_empty() => {
-            repeated::merged(text).unwrap_or(value)
+            merged(text).unwrap_or(value)
         }
         value => value,
     };

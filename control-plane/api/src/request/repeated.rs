@@ -11,7 +11,6 @@ use serde::{
     Deserialize, Deserializer,
     de::{DeserializeSeed, MapAccess, SeqAccess, Visitor},
 };
-use serde_json::{Map, Value};
 
 use super::body::unknown_field;
 
@@ -55,12 +54,6 @@ pub(crate) fn first(text: &[u8], paths: Vec<String>) -> Option<String> {
         .iter()
         .find_map(|one| names.iter().position(|name| name == one))?;
     paths.into_iter().nth(place)
-}
-
-/// Reads a JSON text as a typed object does: what a field has that occurs again is added to what it had.
-pub(super) fn merged(text: &[u8]) -> Option<Value> {
-    let mut input = serde_json::Deserializer::from_slice(text);
-    Onto(Value::Null).deserialize(&mut input).ok()
 }
 
 #[derive(Default)]
@@ -178,74 +171,8 @@ impl<'de> Visitor<'de> for Below<'_> {
     }
 }
 
-/// Reads a value onto the one that its field had before.
-struct Onto(Value);
-
-impl<'de> DeserializeSeed<'de> for Onto {
-    type Value = Value;
-
-    fn deserialize<D: Deserializer<'de>>(self, input: D) -> Result<Value, D::Error> {
-        input.deserialize_any(self)
-    }
-}
-
-impl<'de> Visitor<'de> for Onto {
-    type Value = Value;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("JSON")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
-        let mut fields = match self.0 {
-            Value::Object(fields) => fields,
-            _ => Map::new(),
-        };
-        while let Some(key) = map.next_key::<String>()? {
-            let before = fields.remove(&key).unwrap_or_default();
-            let value = map.next_value_seed(Self(before))?;
-            fields.insert(key, value);
-        }
-        Ok(fields.into())
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Value, A::Error> {
-        let mut items = Vec::new();
-        while let Some(item) = seq.next_element_seed(Self(Value::Null))? {
-            items.push(item);
-        }
-        Ok(items.into())
-    }
-
-    fn visit_bool<E>(self, value: bool) -> Result<Value, E> {
-        Ok(value.into())
-    }
-
-    fn visit_i64<E>(self, value: i64) -> Result<Value, E> {
-        Ok(value.into())
-    }
-
-    fn visit_u64<E>(self, value: u64) -> Result<Value, E> {
-        Ok(value.into())
-    }
-
-    fn visit_f64<E>(self, value: f64) -> Result<Value, E> {
-        Ok(value.into())
-    }
-
-    fn visit_str<E>(self, value: &str) -> Result<Value, E> {
-        Ok(value.into())
-    }
-
-    fn visit_unit<E>(self) -> Result<Value, E> {
-        Ok(Value::Null)
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
@@ -278,15 +205,5 @@ mod tests {
                 "duplicate field \"c\""
             ]
         );
-    }
-
-    #[test]
-    fn a_field_that_occurs_again_is_added_to() {
-        let text = r#"{"data":{"a":"1","b":"2"},"data":{"a":"3"},"l":[1],"l":[2]}"#;
-        assert_eq!(
-            merged(text.as_bytes()),
-            Some(json!({"data": {"a": "3", "b": "2"}, "l": [2]}))
-        );
-        assert_eq!(merged(b"{"), None);
     }
 }

@@ -74,7 +74,7 @@ impl Fields {
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<&Field> {
-        self.place(name).ok().map(|place| &self.0[place].1)
+        by_name(&self.0, name)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -92,6 +92,18 @@ impl Fields {
             Err(place) => self.0.insert(place, (name.into(), field)),
         }
     }
+}
+
+/// Looks a name up among some that are sorted by length, then by name. Few have the same length and first letter.
+pub(crate) fn by_name<'a, T>(sorted: &'a [(impl AsRef<str>, T)], name: &str) -> Option<&'a T> {
+    let order = |known: &str| (known.len(), known.bytes().next());
+    let from = sorted.partition_point(|(known, _)| order(known.as_ref()) < order(name));
+    let mut alike = sorted[from..]
+        .iter()
+        .take_while(|(known, _)| order(known.as_ref()) == order(name));
+    alike
+        .find(|(known, _)| known.as_ref() == name)
+        .map(|(_, found)| found)
 }
 
 impl<Name: Into<Box<str>>> FromIterator<(Name, Field)> for Fields {

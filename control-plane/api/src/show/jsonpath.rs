@@ -7,12 +7,18 @@ use serde_json::Value;
 /// Paths may be this long, in bytes.
 const MAX_LENGTH: usize = 1024;
 
+/// Each `..` multiplies the time of a search by the depth of the object.
+const MAX_DESCENTS: usize = 2;
+
 /// A path that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PathError {
     /// Longer than any path is.
     #[error("a path may not be longer than {MAX_LENGTH} bytes")]
     TooLong,
+    /// It would take too long to follow.
+    #[error("a path may not have \"..\" more than {MAX_DESCENTS} times")]
+    TooManyDescents,
     /// Something that was opened is not closed.
     #[error("unterminated {0}")]
     Unterminated(&'static str),
@@ -67,6 +73,9 @@ impl JsonPath {
     pub fn parse(text: &str) -> Result<Self, PathError> {
         if text.len() > MAX_LENGTH {
             return Err(PathError::TooLong);
+        }
+        if text.matches("..").count() > MAX_DESCENTS {
+            return Err(PathError::TooManyDescents);
         }
         let text = text.trim().trim_start_matches('$');
         Ok(Self {
@@ -226,7 +235,7 @@ fn filter_of(text: &str) -> Result<Step, PathError> {
     let right = text[place + operator.len()..].trim();
     let value = match quoted(right) {
         Some(text) => Value::from(text),
-        None => serde_json::from_str(right).map_err(|_| wrong())?,
+        None => crate::object::parse::untrusted(right).map_err(|_| wrong())?,
     };
     Ok(Step::Filter(Filter {
         left: path(&text[..place])?,
@@ -337,5 +346,14 @@ mod tests {
         for path in [".a[", ".a[x]", "{.a}", ".a[?(n==1)]", ".a[?(@.n==)]"] {
             assert!(JsonPath::parse(path).is_err(), "{path}");
         }
+    }
+
+    #[test]
+    fn a_search_within_searches_within_searches_is_refused() {
+        assert!(JsonPath::parse(".spec..a..b").is_ok());
+        assert_eq!(
+            JsonPath::parse("..a..a..b"),
+            Err(PathError::TooManyDescents)
+        );
     }
 }

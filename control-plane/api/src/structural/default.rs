@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::{Additional, Props};
+use crate::object::bounds::{Extent, MAX_WEIGHT};
 
 /// Fills in what is absent, and what is null where null is no value; then drops the other nulls that are no values.
 pub(crate) fn object(value: &mut Value, props: &Props) {
@@ -13,11 +14,15 @@ pub(crate) fn object(value: &mut Value, props: &Props) {
 /// The first of that alone: an applied null that has no default stays, and is found to be wrong.
 pub(crate) fn absent(value: &mut Value, props: &Props) {
     if props.has_defaults {
-        fill(value, props);
+        fill(value, props, &mut 0);
     }
 }
 
-fn fill(value: &mut Value, props: &Props) {
+/// Defaults have defaults, for each of their elements. It ends when so much was `added` that the object will be refused.
+fn fill(value: &mut Value, props: &Props, added: &mut usize) {
+    if *added > MAX_WEIGHT {
+        return;
+    }
     match value {
         Value::Object(fields) => {
             for (name, props) in &props.properties {
@@ -29,19 +34,20 @@ fn fill(value: &mut Value, props: &Props) {
                     Some(value) => value.is_null() && !props.takes_null(),
                 };
                 if absent {
+                    *added += name.len() + Extent::of(default).weight();
                     fields.insert(name.clone(), default.clone());
                 }
             }
             for (name, value) in fields {
                 if let Some(props) = below(props, name) {
-                    fill_element(value, props);
+                    fill_element(value, props, added);
                 }
             }
         }
         Value::Array(items) => {
             if let Some(props) = &props.items {
                 for item in items {
-                    fill_element(item, props);
+                    fill_element(item, props, added);
                 }
             }
         }
@@ -53,15 +59,17 @@ fn below<'a>(props: &'a Props, name: &str) -> Option<&'a Props> {
     props.field(name).filter(|props| props.has_defaults)
 }
 
-fn fill_element(value: &mut Value, props: &Props) {
+fn fill_element(value: &mut Value, props: &Props, added: &mut usize) {
     if let Some(default) = &props.default
         && value.is_null()
         && !props.takes_null()
+        && *added <= MAX_WEIGHT
     {
+        *added += Extent::of(default).weight();
         *value = default.clone();
     }
     if props.has_defaults {
-        fill(value, props);
+        fill(value, props, added);
     }
 }
 

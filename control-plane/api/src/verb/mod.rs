@@ -6,6 +6,7 @@
 //! - [`select`]: label and field selectors over stored objects
 //! - [`watch`](mod@watch): watch streams
 //! - [`create`], [`update`], [`patch`], [`delete`]: writes; [`write`](mod@write) is what they share
+//! - [`sparse`]: the short way of applies and merge patches
 //! - [`derive`](mod@derive): objects that are made when they are read; [`looks`]: their watches
 //! - [`managed`]: who owns which field
 //! - [`scale`]: the scale subresource
@@ -20,6 +21,7 @@ pub(crate) mod patch;
 pub(crate) mod read;
 pub(crate) mod scale;
 pub(crate) mod select;
+mod sparse;
 pub(crate) mod update;
 pub(crate) mod watch;
 pub(crate) mod write;

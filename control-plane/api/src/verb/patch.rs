@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::{
     Answer, Call, create, managed, scale,
+    sparse::{self, Aside},
     update::{self, Candidate, Part, Source},
     write,
 };
@@ -121,6 +122,11 @@ pub(crate) async fn patch(
     if media == Media::ApplyYaml {
         return apply(server, call, options, text).await;
     }
+    if media == Media::MergePatch
+        && let Some(answer) = merge_sparse(server, call, options, text).await
+    {
+        return answer;
+    }
     let mut reading = Reading::parse(media, text)?;
     let said = match options.field_validation {
         FieldValidation::Ignore => Vec::new(),
@@ -156,6 +162,37 @@ pub(crate) async fn patch(
         if part == Part::Own {
             object = update::own_part(call, options, &object, old)?;
         }
+        Ok(Candidate {
+            object,
+            tracked: false,
+            warnings,
+        })
+    })
+    .await
+}
+
+/// A merge patch by the [short way](sparse). `None`: it has to go the whole one.
+async fn merge_sparse(
+    server: &Server,
+    call: &Call,
+    options: &WriteOptions,
+    text: &[u8],
+) -> Option<Result<Answer, Failure>> {
+    let kind = &call.kind;
+    let (part, independent) = match call.subresource.as_deref() {
+        None => (Part::Main, &[][..]),
+        Some(name) => match kind.subresource(name)?.kind {
+            SubresourceKind::Status => (Part::Status, kind.strategy.independent_fields()),
+            _ => return None,
+        },
+    };
+    let (read, aside) = sparse::merge_patch(text, independent)?;
+    sparse::change(server, call, options, part, aside, |old| {
+        let mut object = patch::merge::apply(old, read);
+        let warnings = settle(call, options, &mut object, &[], &|mismatch, _| {
+            write::cannot_handle(kind, &mismatch.json)
+        })?;
+        write::fill_in(&mut object, kind);
         Ok(Candidate {
             object,
             tracked: false,
@@ -266,8 +303,8 @@ async fn apply(
             _ => return Err(Failure::unknown_path()),
         },
     };
-    let config = configuration(call, text)?;
-    let repeated = repeated(options, text)?;
+    let (config, repeated) = configuration(call, text)?;
+    let repeated = judge_repeated(options, repeated)?;
     // What the schema does not know is refused before; what storing drops beyond that is not spoken of.
     let options = &WriteOptions {
         field_validation: FieldValidation::Ignore,
@@ -303,7 +340,7 @@ async fn apply(
                 }
             }
         }
-        let changed = update::change(server, call, options, part, Source::Patch, |old| {
+        let next = |old: &Value| {
             let mut object = managed::applied(call, options, Some(old), &config)?;
             let warnings = settle(call, options, &mut object, &[], &|mismatch, _| {
                 not_converted(call, &config, mismatch)
@@ -314,8 +351,12 @@ async fn apply(
                 tracked: true,
                 warnings,
             })
-        })
-        .await;
+        };
+        let changed =
+            match sparse::change(server, call, options, part, Aside::default(), next).await {
+                Some(changed) => changed,
+                None => update::change(server, call, options, part, Source::Patch, next).await,
+            };
         match changed {
             // It went in between, and is made anew.
             Err(failure) if part == Part::Main && failure.reason == "NotFound" => {}
@@ -330,11 +371,11 @@ async fn apply(
 }
 
 /// What is said of a key that the applied text has more than once.
-fn repeated(options: &WriteOptions, text: &[u8]) -> Result<Vec<String>, Failure> {
-    if options.field_validation == FieldValidation::Ignore {
-        return Ok(Vec::new());
-    }
-    let repeated = Vec::from_iter(body::repeated_key(text));
+fn judge_repeated(
+    options: &WriteOptions,
+    repeated: Option<String>,
+) -> Result<Vec<String>, Failure> {
+    let repeated = Vec::from_iter(repeated);
     if options.field_validation == FieldValidation::Strict
         && let Some(why) = repeated.first()
     {
@@ -362,10 +403,11 @@ fn not_converted(call: &Call, config: &Value, mismatch: &Mismatch) -> Failure {
     ))
 }
 
-/// The applied configuration: an object of exactly this kind, in this version, of this name.
-fn configuration(call: &Call, text: &[u8]) -> Result<Value, Failure> {
+/// The applied configuration: an object of exactly this kind, in this version, of this name. With it, what is to be said of
+/// a repeated key.
+fn configuration(call: &Call, text: &[u8]) -> Result<(Value, Option<String>), Failure> {
     let kind = &call.kind;
-    let config = body::yaml(text).map_err(|why| {
+    let (config, repeated) = body::yaml_with_repeats(text).map_err(|why| {
         let what = "error decoding YAML: error converting YAML to JSON";
         Failure::bad_request(format!("{what}: {why}"))
     })?;
@@ -402,5 +444,5 @@ fn configuration(call: &Call, text: &[u8]) -> Result<Value, Failure> {
     if let Some(namespace) = call.namespace.as_deref().filter(|_| call.is_namespaced()) {
         write::check_body_namespace(&config, namespace)?;
     }
-    Ok(config)
+    Ok((config, repeated))
 }

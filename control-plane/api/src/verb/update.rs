@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::{
     Answer, Call, managed,
-    write::{self, Attempt},
+    write::{self, Attempt, States},
 };
 use crate::{
     failure::Failure,
@@ -167,8 +167,13 @@ pub(crate) async fn change(
             Ok(warnings) => warnings,
             Err(failure) => return Err(failure.with_warnings(candidate.warnings)),
         };
+        let states = States {
+            old,
+            new: candidate.object,
+            verbatim: Vec::new(),
+        };
         if let Attempt::Done(mut answer) =
-            write::store(server, call, options, &current, old, candidate.object).await?
+            write::store(server, call, options, &current, states).await?
         {
             answer.warnings = candidate.warnings;
             answer.warnings.extend(warnings);
@@ -179,7 +184,7 @@ pub(crate) async fn change(
 }
 
 /// Whether the candidate was made against the state that is stored.
-fn precondition(
+pub(super) fn precondition(
     call: &Call,
     part: Part,
     source: Source,
@@ -226,7 +231,7 @@ fn precondition(
 }
 
 /// Makes the candidate what is stored: only what may change differs from the old state, and all checks have passed.
-fn prepare(
+pub(super) fn prepare(
     server: &Server,
     call: &Call,
     options: &WriteOptions,

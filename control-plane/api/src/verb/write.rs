@@ -11,7 +11,7 @@ use crate::{
     failure::Failure,
     kind::Kind,
     native::{self, Mismatch},
-    object::{encode, meta, typed, validate},
+    object::{bounds, encode, meta, parse::Path, typed, validate},
     patch,
     request::{
         body,
@@ -214,6 +214,7 @@ pub(crate) fn is_terminating(object: &Object) -> bool {
 /// Validates a whole object, and its change when there is an older state.
 pub(crate) fn check(call: &Call, new: &Value, old: Option<&Value>) -> Result<(), Failure> {
     let kind = &call.kind;
+    bounds::check(new, old, call.restricted)?;
     let mut errors = validate::metadata(new, kind);
     if let Some(old) = old {
         errors.extend(validate::metadata_update(new, old, kind));
@@ -334,6 +335,14 @@ async fn is_newest(server: &Server, object: &Object) -> Result<bool, Failure> {
     Ok(standing.is_some_and(|standing| standing.revision == object.revision))
 }
 
+/// An object before and after a change.
+pub(crate) struct States {
+    pub old: Value,
+    pub new: Value,
+    /// Where both have strings of JSON: see [`encode::decode_sparse`].
+    pub verbatim: Vec<Path>,
+}
+
 /// Stores the next state of an object, or deletes it when that is the state in which nothing holds it any more.
 ///
 /// Both states are gone while the commit is waited for: as values they are many times as large as their text, and when
@@ -343,8 +352,7 @@ pub(crate) async fn store(
     call: &Call,
     options: &WriteOptions,
     current: &Arc<Object>,
-    old: Value,
-    new: Value,
+    States { old, new, verbatim }: States,
 ) -> Result<Attempt, Failure> {
     let kind = &call.kind;
     let gone = meta::is_terminating(&new)
@@ -377,7 +385,7 @@ pub(crate) async fn store(
         return Ok(Attempt::Done(Answer::stored(Arc::clone(current))));
     }
     let volatile = kind.strategy.is_volatile(&new, &old);
-    let body = encode::encode(&new, kind);
+    let body = encode::encode_sparse(&new, kind, &verbatim);
     drop((new, old));
     let outcome = if volatile {
         server.store().renew_from(current, body)

@@ -69,6 +69,10 @@ impl Strategy for Namespaces {
 struct Widgets;
 
 impl Strategy for Widgets {
+    fn independent_fields(&self) -> &'static [evenkeel_api::object::parse::Path] {
+        &[&["status", "apiEnablements"]]
+    }
+
     fn default(&self, object: &mut Value) {
         let Some(spec) = object.get_mut("spec").filter(|spec| spec.is_object()) else {
             return;

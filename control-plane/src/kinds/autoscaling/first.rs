@@ -52,7 +52,7 @@ fn second(object: &Value) -> Second {
     let mut unreadable = Vec::new();
     let mut take = |name: &'static str, fits: fn(&Value) -> bool| {
         let text = annotation(object, name)?;
-        let read = serde_json::from_str::<Value>(text).ok();
+        let read = evenkeel_api::object::parse::untrusted(text).ok();
         let read = read.filter(|value| fits(value) && is_typed(name, value));
         if read.is_none() {
             unreadable.push(name);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use evenkeel_api::{
     failure::Failure,
     kind::{Cell, Column, Kind, KindScope, RequestContext, Strategy},
+    object::parse::Path,
 };
 use evenkeel_shared::{
     cluster::{ClusterSpec, ClusterStatus},
@@ -200,6 +201,10 @@ impl Strategy for Clusters {
         }
         errors.extend(check_status::<ClusterSpec, ClusterStatus>(object));
         errors
+    }
+
+    fn independent_fields(&self) -> &'static [Path] {
+        &[&["spec"], &["status", "apiEnablements"]]
     }
 
     /// A write of the status leaves the spec as it was stored.

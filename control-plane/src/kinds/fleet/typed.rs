@@ -184,8 +184,10 @@ fn propagation(spec: &PropagationSpec, namespace: &str) -> Vec<FieldError> {
     let constraints = &spec.placement.topology_spread_constraints;
     let path = "spec.placement.topologySpreadConstraints";
     let more = unsupported::refused(spec).into_iter();
+    let mut known: std::collections::HashSet<_> =
+        errors.iter().map(|one| one.path.clone()).collect();
     for error in more.chain(spread::validate::validate(constraints, path)) {
-        if errors.iter().all(|known| known.path != error.path) {
+        if known.insert(error.path.clone()) {
             errors.push(error);
         }
     }
@@ -319,6 +321,10 @@ where
             errors.extend(check_status::<S, T>(object));
         }
         errors
+    }
+
+    fn independent_fields(&self) -> &'static [evenkeel_api::object::parse::Path] {
+        &[&["spec"]]
     }
 
     /// The one part that these kinds have is the status, which leaves the spec as it was stored.

@@ -1,18 +1,24 @@
 //! Files that lie on each other in one volume of a pod.
 
+use std::rc::Rc;
+
 use serde_json::Value;
 
 use crate::kinds::look::{list, word};
 
+/// Each file is compared with each other: so many of a volume are looked at, until a pod has so many warnings.
+const MOST_FILES: usize = 1000;
+const MOST_WARNINGS: usize = 100;
+
 /// A file of a volume: its path, and what it comes from where a volume has several sources.
 struct File<'v> {
     path: &'v str,
-    source: String,
+    source: Rc<str>,
 }
 
 impl File<'_> {
     fn shown(&self) -> String {
-        match self.source.as_str() {
+        match &*self.source {
             "" => format!("{:?}", self.path),
             source => format!("{:?} ({source})", self.path),
         }
@@ -30,17 +36,18 @@ impl File<'_> {
     }
 }
 
-fn one<'v>(object: &'v Value, field: &str, source: String) -> File<'v> {
+fn one<'v>(object: &'v Value, field: &str, source: impl Into<Rc<str>>) -> File<'v> {
     File {
         path: word(&object[field]).trim_end_matches('/'),
-        source,
+        source: source.into(),
     }
 }
 
 fn files<'v>(items: &'v Value, source: &str) -> Vec<File<'v>> {
-    let items = list(items).iter();
+    let source = Rc::<str>::from(source);
+    let items = list(items).iter().take(MOST_FILES);
     items
-        .map(|item| one(item, "path", source.to_owned()))
+        .map(|item| one(item, "path", Rc::clone(&source)))
         .collect()
 }
 
@@ -73,8 +80,13 @@ pub fn overlaps(volume: &Value, texts: &mut Vec<String>) {
         ("Projected".to_owned(), all),
     ];
     for (source, files) in groups {
-        for (place, file) in files.iter().enumerate() {
-            for other in files[..place].iter().filter(|other| file.meets(other)) {
+        for (place, file) in files.iter().enumerate().take(MOST_FILES) {
+            let room = MOST_WARNINGS.saturating_sub(texts.len());
+            for other in files[..place]
+                .iter()
+                .filter(|other| file.meets(other))
+                .take(room)
+            {
                 texts.push(format!(
                     "volume {name:?} ({source}): overlapping paths: {} with {}",
                     file.shown(),

@@ -1,5 +1,6 @@
 //! Documents inside text fields: a configuration in a ConfigMap, as JSON or YAML.
 
+use evenkeel_api::object::parse::{Untrusted, untrusted};
 use evenkeel_shared::overrides::FieldOverrider;
 use serde_json::Value;
 
@@ -17,10 +18,10 @@ pub fn apply(object: &mut Value, overrider: &FieldOverrider) -> Result<(), Fault
     let text = place.as_str().ok_or_else(|| Fault::NotText(path.clone()))?;
     let unreadable = |error: String| Fault::Document(path.clone(), error);
     let (mut document, operations): (Value, _) = if !overrider.json.is_empty() {
-        let document = serde_json::from_str(text).map_err(|error| unreadable(error.to_string()))?;
+        let document = untrusted(text).map_err(|error| unreadable(error.to_string()))?;
         (document, &overrider.json)
     } else if !overrider.yaml.is_empty() {
-        let document =
+        let Untrusted(document) =
             serde_saphyr::from_str(text).map_err(|error| unreadable(error.to_string()))?;
         (document, &overrider.yaml)
     } else {

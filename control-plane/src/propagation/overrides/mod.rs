@@ -14,6 +14,7 @@ pub mod patch;
 
 use std::{borrow::Borrow, collections::BTreeMap};
 
+use evenkeel_api::object::bounds::{MAX_WEIGHT, VALUE_WEIGHT};
 use evenkeel_placement::{
     affinity,
     claim::{Closeness, Template, selects},
@@ -118,6 +119,10 @@ pub enum Fault {
     Document(String, String),
     #[error("it cannot be read: {0}")]
     Unread(String),
+    #[error("what it puts at {0:?} leaves no object with metadata")]
+    Misshapen(String),
+    #[error("it could add more than {MAX_WEIGHT} bytes to the containers")]
+    TooLarge,
 }
 
 /// What was applied: policy and overriders, once for each rule.
@@ -166,6 +171,7 @@ pub fn apply<'a>(
     cluster: &ClusterView,
 ) -> Result<Applied, OverrideError> {
     let mut applied = Applied::default();
+    let mut room = MAX_WEIGHT;
     for policy in policies {
         let failed = |fault| OverrideError {
             policy: full_name((&policy.namespace, &policy.name)),
@@ -189,6 +195,9 @@ pub fn apply<'a>(
             if !is_for {
                 continue;
             }
+            room = room
+                .checked_sub(growth(object, overriders))
+                .ok_or_else(|| failed(Fault::TooLarge))?;
             override_one(object, overriders).map_err(failed)?;
             let of_level = if policy.namespace.is_empty() {
                 &mut applied.cluster_wide
@@ -199,6 +208,19 @@ pub fn apply<'a>(
         }
     }
     Ok(applied)
+}
+
+/// What those overriders add at most that are written once and apply to any number of containers.
+fn growth(object: &Value, overriders: &Overriders) -> usize {
+    let containers = containers_of(object).and_then(|path| object.pointer(path)?.as_array());
+    let words = overriders
+        .command_overrider
+        .iter()
+        .chain(&overriders.args_overrider);
+    let images = overriders.image_overrider.iter().map(|one| &one.value);
+    let texts = words.flat_map(|one| &one.value).chain(images);
+    let each: usize = texts.map(|text| text.len() + VALUE_WEIGHT).sum();
+    each.saturating_mul(containers.map_or(0, Vec::len))
 }
 
 fn override_one(object: &mut Value, overriders: &Overriders) -> Result<(), Fault> {
@@ -322,7 +344,12 @@ fn marks(
 
 fn plaintext(object: &mut Value, overrider: &PlaintextOverrider) -> Result<(), Fault> {
     let operation = operation(overrider.operator.as_ref(), overrider.value.as_ref())?;
-    Ok(patch::apply(object, &overrider.path, operation)?)
+    patch::apply(object, &overrider.path, operation)?;
+    let metadata = &object["metadata"];
+    if !object.is_object() || !(metadata.is_object() || metadata.is_null()) {
+        return Err(Fault::Misshapen(overrider.path.clone()));
+    }
+    Ok(())
 }
 
 /// An operation; one that puts something there and does not say what puts null.
@@ -364,4 +391,39 @@ pub fn notes(applied: &Applied) -> BTreeMap<String, String> {
         .filter(|(_, items)| !items.is_empty())
         .map(|(key, items)| (key.to_owned(), text(items)))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use evenkeel_api::object::parse::RESERVED;
+
+    use super::*;
+
+    #[test]
+    fn what_would_bring_the_controller_down_is_a_fault_of_the_policy() {
+        let put =
+            |path: &str| json!({"plaintext": [{"path": path, "operator": "add", "value": []}]});
+        let args = json!({"containerName": "a", "operator": "add", "value": ["x".repeat(100_000)]});
+        for (overriders, want) in [
+            (put(""), Fault::Misshapen(String::new())),
+            (put("/metadata"), Fault::Misshapen("/metadata".into())),
+            (put(&"/a".repeat(111)), PatchError::TooDeep.into()),
+            (put(&format!("/{RESERVED}")), PatchError::Reserved.into()),
+            (json!({"argsOverrider": [args]}), Fault::TooLarge),
+        ] {
+            let label = json!({"labelsOverrider": [{"operator": "add", "value": {"a": "b"}}]});
+            let rules =
+                json!({"overrideRules": [{"overriders": overriders}, {"overriders": label}]});
+            let policy = Policy {
+                namespace: "a".into(),
+                name: "p".into(),
+                unread: None,
+                spec: serde_json::from_value(rules).unwrap(),
+            };
+            let mut pod =
+                json!({"kind": "Pod", "spec": {"containers": vec![json!({"name": "a"}); 200]}});
+            let error = apply(&mut pod, [&policy], &ClusterView::default()).unwrap_err();
+            assert_eq!(error.fault, want);
+        }
+    }
 }

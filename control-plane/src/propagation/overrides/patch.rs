@@ -1,5 +1,6 @@
 //! JSON patch: `add`, `remove` and `replace` at a JSON pointer. A negative index counts from the end of a list.
 
+use evenkeel_api::object::{bounds::MAX_DEPTH, parse::RESERVED};
 use serde_json::{Map, Value};
 
 /// What is done at a place.
@@ -19,6 +20,10 @@ pub enum PatchError {
     Missing(String),
     #[error("the whole can only be replaced by an object or a list")]
     Whole,
+    #[error("a path may not have more than {MAX_DEPTH} parts")]
+    TooDeep,
+    #[error("no field may be called {RESERVED}")]
+    Reserved,
 }
 
 /// The parts of a JSON pointer; none for the whole object.
@@ -29,6 +34,12 @@ pub fn parts(path: &str) -> Result<Vec<String>, PatchError> {
     let Some(rest) = path.strip_prefix('/') else {
         return Err(PatchError::NoPointer(path.to_owned()));
     };
+    if path.matches('/').count() > MAX_DEPTH {
+        return Err(PatchError::TooDeep);
+    }
+    if path.ends_with(RESERVED) {
+        return Err(PatchError::Reserved);
+    }
     let unescaped = |part: &str| part.replace("~1", "/").replace("~0", "~");
     Ok(rest.split('/').map(unescaped).collect())
 }
