@@ -66,7 +66,10 @@ impl Extent {
 pub(crate) fn check(new: &Value, old: Option<&Value>, by_client: bool) -> Result<(), Failure> {
     let too_large = |why| Failure::new(StatusCode::PAYLOAD_TOO_LARGE, "RequestEntityTooLarge", why);
     let mut weight = 0;
-    for (name, value) in new.as_object().into_iter().flatten() {
+    // The metadata last: its managedFields are as deep as the field that is to blame.
+    let fields = new.as_object().into_iter().flatten();
+    let others = fields.clone().filter(|(name, _)| *name != "metadata");
+    for (name, value) in others.chain(fields.filter(|(name, _)| *name == "metadata")) {
         let extent = Extent::of(value);
         let owners = if name == "metadata" { OWNERS_DEPTH } else { 0 };
         if extent.depth > MAX_DEPTH + owners {
