@@ -102,6 +102,9 @@ impl Summary {
     }
 }
 
+/// Fewer clusters than this are not worth a thread.
+const LEAST_SHARE: usize = 1000;
+
 /// How many different lists of node sizes are looked through to find one's own.
 const SHARED_MODELS: usize = 32;
 
@@ -252,9 +255,17 @@ impl Fleet {
         for name in gone {
             self.remove(&name);
         }
-        for object in objects {
-            self.put(object);
-        }
+        // Nothing is decided before all are read: a large fleet gets all processors for it.
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        let mut shares = objects.chunks(objects.len().div_ceil(processors).max(LEAST_SHARE));
+        let read = |share: &[Arc<Object>]| share.iter().for_each(|object| self.put(object));
+        std::thread::scope(|threads| {
+            let own = shares.next().unwrap_or_default();
+            for share in shares {
+                threads.spawn(move || read(share));
+            }
+            read(own);
+        });
     }
 
     /// Takes over what the nodes of a cluster are like; `None`: nobody reports them.

@@ -153,6 +153,8 @@ pub async fn run_ranked<K, R, F, Fut>(
     let mut failures = HashMap::<K, u32>::new();
     let mut turns = FuturesUnordered::new();
     loop {
+        // Turns that find nothing to do wait for nothing, and ten thousand of them would keep a thread from all requests.
+        tokio::task::consume_budget().await;
         let mut admit = |key: K, can_wait: bool| {
             if let Some(order) = place.get(&key) {
                 if can_wait || !order.1 {
@@ -440,5 +442,19 @@ mod tests {
         })
         .await;
         assert_eq!(*turns.lock(), 2);
+    }
+
+    #[tokio::test]
+    async fn turns_that_wait_for_nothing_let_other_tasks_run() {
+        let (due, stop, turns) = (Due::default(), CancellationToken::new(), Mutex::new(0));
+        due.mark_all(0..10_000);
+        let other = stop.clone();
+        tokio::spawn(async move { other.cancel() });
+        run(due, 1, stop, async |_| {
+            *turns.lock() += 1;
+            Turn::Done
+        })
+        .await;
+        assert!(*turns.lock() < 1000);
     }
 }

@@ -36,13 +36,14 @@ fn read(json: &[u8], places: &[FieldPlace]) -> Attributes {
         paths: &paths,
         labels: Vec::new(),
         fields: Vec::new(),
+        is_all: false,
     };
     let mut input = serde_json::Deserializer::from_slice(json);
     let level = Level {
         found: &mut found,
         prefix: String::new(),
     };
-    if level.deserialize(&mut input).is_err() {
+    if level.deserialize(&mut input).is_err() && !found.is_all {
         return Attributes::default();
     }
     found.labels.sort();
@@ -68,6 +69,8 @@ struct Found<'p> {
     paths: &'p [&'p str],
     labels: Vec<Field>,
     fields: Vec<Field>,
+    /// The rest of the text has nothing to add and was left unread, which the reader takes for an error.
+    is_all: bool,
 }
 
 /// One struct of the object, under a dotted prefix.
@@ -118,6 +121,10 @@ impl<'de> Visitor<'de> for Level<'_, '_> {
                     found: &mut *self.found,
                     prefix: path,
                 })?;
+                if self.found.paths.is_empty() {
+                    self.found.is_all = true;
+                    break;
+                }
             } else {
                 map.next_value::<IgnoredAny>()?;
             }
@@ -215,7 +222,8 @@ mod tests {
     }
 
     proptest! {
-        /// What is read from the bytes is what the server took from the object; and broken bytes have nothing.
+        /// What is read from the bytes is what the server took from the object; and bytes that break off have nothing,
+        /// unless all that is wanted came before.
         #[test]
         fn reading_agrees_with_the_server(text in "[a-z]{0,4}|\\PC{0,3}", on in any::<bool>(), n in any::<i64>(), cut in 0_usize..400) {
             let object = json!({
@@ -227,9 +235,11 @@ mod tests {
                 let body = encode::encode(&object, &kind);
                 let read = attributes_of(std::slice::from_ref(&kind));
                 let resource = kind.resource();
-                prop_assert_eq!(read(&resource, &body.json), body.attributes, "{}", kind.kind);
+                prop_assert_eq!(&read(&resource, &body.json), &body.attributes, "{}", kind.kind);
                 let end = cut.min(body.json.len() - 1);
-                prop_assert_eq!(read(&resource, &body.json[..end]), Attributes::default());
+                let broken = read(&resource, &body.json[..end]);
+                let is_whole = kind.selectable_fields.is_empty() && broken == body.attributes;
+                prop_assert!(is_whole || broken == Attributes::default());
             }
         }
     }
