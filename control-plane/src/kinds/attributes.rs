@@ -238,8 +238,10 @@ mod tests {
                 prop_assert_eq!(&read(&resource, &body.json), &body.attributes, "{}", kind.kind);
                 let end = cut.min(body.json.len() - 1);
                 let broken = read(&resource, &body.json[..end]);
-                let is_whole = kind.selectable_fields.is_empty() && broken == body.attributes;
-                prop_assert!(is_whole || broken == Attributes::default());
+                let from_metadata = &body.json[body.version_at - 1..end.max(body.version_at)];
+                let mut rest = serde_json::Deserializer::from_slice(from_metadata).into_iter::<IgnoredAny>();
+                let is_whole = kind.selectable_fields.is_empty() && matches!(rest.next(), Some(Ok(_)));
+                prop_assert_eq!(broken, if is_whole { body.attributes } else { Attributes::default() });
             }
         }
     }
