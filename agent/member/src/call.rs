@@ -6,6 +6,8 @@ use http::{Method, Request, header};
 use kube::core::Status;
 use serde::{Serialize, de::DeserializeOwned};
 
+use crate::answer::ask;
+
 /// Why a request did not do what it should.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Failure {
@@ -117,10 +119,9 @@ impl Caller {
             .header(header::CONTENT_TYPE, content_type)
             .body(body)
             .map_err(|error| Failure::Garbled(error.to_string()))?;
-        match tokio::time::timeout(self.deadline, self.client.request(request)).await {
-            Ok(answer) => Ok(answer?),
-            Err(_) => Err(Failure::Late(self.deadline)),
-        }
+        tokio::time::timeout(self.deadline, ask(&self.client, request))
+            .await
+            .map_err(|_| Failure::Late(self.deadline))?
     }
 
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {

@@ -10,6 +10,7 @@
 //! Rules are in files without async; the shells around them read, decide by a rule, and write. Who is asked, and as whom, is for
 //! whoever makes the clients.
 
+mod answer;
 pub mod backoff;
 pub mod call;
 pub mod clock;
@@ -17,6 +18,7 @@ pub mod deliver;
 #[cfg(test)]
 mod fake;
 pub mod follow;
+mod json;
 pub mod metrics;
 pub mod site;
 pub mod status;

@@ -15,6 +15,8 @@ use crate::transport::Servers;
 
 /// The control plane's default grace period: a lease that is renewed more seldom makes a live cluster Unknown.
 const GRACE_PERIOD: Duration = Duration::from_secs(40);
+/// Each renewal is a write to the control plane.
+const SHORTEST_LEASE_INTERVAL: Duration = Duration::from_millis(100);
 /// Each of them multiplies the cells that a member is told in.
 const MOST_TOPOLOGY_KEYS: usize = 8;
 /// Longest name of a cluster: its namespace and lease add to it.
@@ -418,6 +420,17 @@ impl Timings {
             );
         }
         let lease_interval = lease_duration.mul_f64(fraction);
+        if lease_interval < SHORTEST_LEASE_INTERVAL {
+            return refused(
+                "cluster-lease-renew-interval-fraction",
+                fraction,
+                format!(
+                    "would renew the lease every {}, and less than {} floods the control plane",
+                    human(lease_interval),
+                    human(SHORTEST_LEASE_INTERVAL)
+                ),
+            );
+        }
         if lease_interval >= GRACE_PERIOD {
             return refused(
                 "cluster-lease-renew-interval-fraction",

@@ -71,6 +71,11 @@ fn refusals_name_the_flag_and_the_reason() {
             "more than 0",
         ),
         (
+            &["--cluster-lease-renew-interval-fraction", "1e-12"],
+            "--cluster-lease-renew-interval-fraction",
+            "less than 100ms",
+        ),
+        (
             &["--cluster-lease-duration", "4m"],
             "--cluster-lease-renew-interval-fraction",
             "after 40s",

@@ -13,6 +13,8 @@ const RETRY_FIRST: Duration = Duration::from_secs(5);
 const RETRY_MOST: Duration = Duration::from_mins(5);
 /// The wall clock may be set while we sleep.
 const LONGEST_SLEEP: Duration = Duration::from_hours(1);
+/// Certificates tell time in whole seconds.
+const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// When to ask for the next certificate: after two thirds of the lifetime and, for `spread` in 0..=1, up to a
 /// twentieth of it more, so that a fleet that was enrolled at once does not renew at once.
@@ -23,6 +25,14 @@ fn renewal_due(not_before: Timestamp, not_after: Timestamp, spread: f64) -> Time
         .ok()
         .and_then(|wait| not_before.checked_add(wait).ok())
         .unwrap_or(not_after)
+}
+
+/// The least wait after a renewal, since to a clock that is ahead each new certificate is due at once: a quarter of what is
+/// left of it, so that a short one does not expire meanwhile, or of its lifetime if it seems to have expired already.
+fn pause(not_before: Timestamp, not_after: Timestamp, now: Timestamp) -> Duration {
+    let from = if now < not_after { now } else { not_before };
+    let left = Duration::try_from(not_after.duration_since(from)).unwrap_or_default();
+    (left / 4).clamp(SHORTEST_PAUSE, LONGEST_SLEEP)
 }
 
 /// Renews for ever. Ends only with the task.
@@ -59,6 +69,8 @@ pub async fn keep_fresh(
                 }
                 backoff.reset();
                 identity = next;
+                let wait = pause(identity.not_before, identity.not_after, clock::now());
+                tokio::time::sleep(wait).await;
             }
             Err(error) => {
                 renewals.get_or_create(&metrics::FAILED).inc();
@@ -108,6 +120,21 @@ mod tests {
         assert_eq!(renewal_due(at(0), at(300), 1.0), at(215));
         assert_eq!(renewal_due(at(300), at(300), 0.5), at(300));
         assert_eq!(renewal_due(at(300), at(0), 0.5), at(300));
+    }
+
+    #[test]
+    fn a_certificate_that_is_due_at_once_is_not_renewed_without_pause() {
+        let at = |second| Timestamp::from_second(second).unwrap();
+        for (name, not_after, now, seconds) in [
+            ("the clock is ahead", 1000, 800, 50),
+            ("the clock is beyond its end", 1000, 5000, 250),
+            ("short and backdated", 308, 300, 2),
+            ("no lifetime", 0, 0, 1),
+            ("long", 1_000_000, 0, 3600),
+        ] {
+            let wait = pause(at(0), at(not_after), at(now));
+            assert_eq!(wait, Duration::from_secs(seconds), "{name}");
+        }
     }
 
     proptest! {

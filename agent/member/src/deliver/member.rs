@@ -98,6 +98,15 @@ impl Served {
     }
 }
 
+/// The key with the namespace that its object has in the member, even if its version is not served: a kind has the same
+/// scope in all of them.
+pub fn scoped(catalogue: &Catalogue, key: ObjectKey) -> ObjectKey {
+    match Served::locate(catalogue, &key) {
+        Ok(Some(served)) => served.placed(&key),
+        Ok(None) | Err(_) => key,
+    }
+}
+
 /// The object as it is, if it is there.
 pub async fn read(
     member: &Caller,

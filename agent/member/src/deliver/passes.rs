@@ -412,6 +412,27 @@ async fn another_version_of_a_manifest_is_the_same_object() {
     assert_eq!(fleet.member.writes(), [format!("PATCH {NEWER}")]);
 }
 
+/// Regression: the manifest's namespace was not the object's, so that the object counted as named no more.
+#[tokio::test(start_paused = true)]
+async fn a_version_that_is_not_served_does_not_delete_the_object() {
+    for (namespaced, namespace, path) in [
+        (true, "", "/apis/x.io/v1/namespaces/default/widgets/a"),
+        (false, "n", "/apis/x.io/v1/widgets/a"),
+    ] {
+        let mut manifest = widget("v1");
+        manifest["metadata"]["namespace"] = json!(namespace);
+        let mut fleet = Fleet::new(&[manifest]);
+        let served = [("x.io/v1", "widgets", "Widget", namespaced)];
+        fleet.catalogue = Arc::new(Catalogue::with(&served));
+        assert_eq!(fleet.pass().await.unfinished, None);
+        fleet.edit(|work| {
+            work["spec"]["workload"]["manifests"][0]["apiVersion"] = json!("x.io/v2");
+        });
+        assert!(fleet.pass().await.catalogue_missed);
+        assert!(fleet.member.get(path).is_some(), "{path}");
+    }
+}
+
 #[tokio::test]
 async fn a_namespace_that_is_missing_is_made_and_stays() {
     let mut elsewhere = map("a", "1");

@@ -16,7 +16,7 @@ use super::{
     conflict::{Conflict, conflict},
     health::health,
     manifest::{ObjectKey, digest, stamped, unmarked},
-    member::{self, Served},
+    member::{self, Served, scoped},
     projection::projection,
     reflect::reflect,
     retention::{retain, watched},
@@ -203,7 +203,10 @@ impl Reconciler {
             .enumerate()
             .map(|(ordinal, manifest)| {
                 let (key, fate) = match ObjectKey::of(manifest) {
-                    Ok(key) => (Some(key), Fate::Unasked(String::new())),
+                    Ok(key) => (
+                        Some(scoped(&self.catalogue, key)),
+                        Fate::Unasked(String::new()),
+                    ),
                     Err(why) => (None, Fate::Failed(why.to_owned())),
                 };
                 verdict::Result {
@@ -228,11 +231,9 @@ impl Reconciler {
                 ));
                 continue;
             };
-            let key = served.placed(&key);
             results[index].plural.clone_from(&served.plural);
             let desired = stamped(&manifests[index], work);
             results[index].fate = self.place_one(work, &key, served, desired, pass).await;
-            results[index].key = Some(key);
         }
         results
     }
@@ -371,10 +372,7 @@ impl Reconciler {
             .into_iter()
             .flat_map(|status| &status.manifest_statuses)
             .map(|manifest| verdict::key_of(&manifest.identifier))
-            .map(|key| match Served::find(&self.catalogue, &key) {
-                Some(served) => served.placed(&key),
-                None => key,
-            })
+            .map(|key| scoped(&self.catalogue, key))
             .collect()
     }
 
@@ -424,10 +422,7 @@ impl Reconciler {
         keys.extend(pass.objects.keys().cloned());
         for manifest in &work.spec.workload.manifests {
             if let Ok(key) = ObjectKey::of(manifest) {
-                keys.insert(match Served::find(&self.catalogue, &key) {
-                    Some(served) => served.placed(&key),
-                    None => key,
-                });
+                keys.insert(scoped(&self.catalogue, key));
             }
         }
         let mut keys: Vec<_> = keys.into_iter().collect();

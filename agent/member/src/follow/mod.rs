@@ -17,18 +17,24 @@ use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
-use crate::{backoff::Backoff, call::Failure, metrics::Metrics};
+use crate::{
+    answer::{LARGEST, read, refusal},
+    backoff::Backoff,
+    call::Failure,
+    json::decode,
+    metrics::Metrics,
+};
 use items::Items;
 use lines::Lines;
 
 const PAGE: usize = 500;
+/// Two million objects, where the largest clusters have 150,000 pods: a list that goes on after so many has no end.
+const MOST_PAGES: usize = 4000;
 /// From the request to the whole page.
 const PAGE_DEADLINE: Duration = Duration::from_mins(1);
 const ANSWER_DEADLINE: Duration = Duration::from_secs(15);
 /// The server ends a watch after so long; drawn between these.
 const WATCH_SECONDS: std::ops::Range<u64> = 300..600;
-/// No object is larger, with room to spare; a longer line or item ends the stream.
-const LARGEST: usize = 16 * 1024 * 1024;
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_MOST: Duration = Duration::from_secs(30);
 
@@ -164,15 +170,11 @@ impl Follower {
         if answer.status().is_success() {
             return Ok(answer);
         }
-        let code = answer.status().as_u16();
-        let text = tokio::time::timeout(ANSWER_DEADLINE, answer.into_body().collect_bytes())
+        let code = answer.status();
+        let text = tokio::time::timeout(ANSWER_DEADLINE, read(answer))
             .await
             .map_err(|_| Failure::Late(ANSWER_DEADLINE))??;
-        let status = serde_json::from_slice(&text).unwrap_or_else(|_| {
-            let text = String::from_utf8_lossy(&text);
-            kube::core::Status::failure(text.trim(), "Unknown").with_code(code)
-        });
-        Err(Failure::Refused(Box::new(status)))
+        Err(refusal(code, &text, "Unknown"))
     }
 
     /// All pages. Returns the version of the list.
@@ -182,7 +184,7 @@ impl Follower {
     ) -> Result<String, Failure> {
         sink.take(Event::Restart).await;
         let mut more = None::<String>;
-        loop {
+        for _ in 0..MOST_PAGES {
             let query = match &more {
                 Some(more) => format!("limit={PAGE}&continue={}", escape(more)),
                 None => format!("limit={PAGE}"),
@@ -198,6 +200,9 @@ impl Follower {
                 return Ok(meta.resource_version);
             }
         }
+        Err(Failure::Garbled(format!(
+            "a list of more than {MOST_PAGES} pages"
+        )))
     }
 
     async fn page<T: DeserializeOwned + Send>(
@@ -249,7 +254,9 @@ impl Follower {
         line: &[u8],
         sink: &mut impl Sink<T>,
     ) -> Result<(), Failure> {
-        let Line { r#type, object } = decode(line)?;
+        // This only finds the object, which stays text until it is decoded.
+        let Line { r#type, object } =
+            serde_json::from_slice(line).map_err(|error| Failure::Garbled(error.to_string()))?;
         let event = match r#type {
             "ADDED" | "MODIFIED" => Event::Changed(decode(object.get().as_bytes())?),
             "DELETED" => Event::Deleted(decode(object.get().as_bytes())?),
@@ -275,10 +282,6 @@ impl Follower {
         }
         Ok(())
     }
-}
-
-fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Failure> {
-    serde_json::from_slice(bytes).map_err(|error| Failure::Garbled(error.to_string()))
 }
 
 /// For a value in a query.

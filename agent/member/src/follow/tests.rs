@@ -162,3 +162,32 @@ async fn a_list_that_breaks_off_is_not_synced() {
     assert_eq!(record.iter().filter(|step| *step == "synced").count(), 1);
     assert_eq!(record.last().map(String::as_str), Some("synced"));
 }
+
+/// The steps that these answers come to.
+async fn followed(answers: Vec<(u16, String)>) -> Vec<String> {
+    let script = Script::default();
+    script.answers.lock().extend(answers);
+    let record = Record::default();
+    let target = Target {
+        path: "/x".to_owned(),
+        selector: String::new(),
+    };
+    let following = follow(script.client(), target, Metrics::default(), record.clone());
+    let _ = tokio::time::timeout(Duration::from_secs(5), following).await;
+    record.0.lock().clone()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_list_that_always_continues_is_given_up() {
+    let steps = followed(vec![list(&[], "5", "more"); MOST_PAGES]).await;
+    assert_eq!(steps, ["restart", "trouble None", "restart"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reserved_key_ends_neither_list_nor_watch() {
+    let object = r#"{"metadata":{"name":"a"},"x":{"$serde_json::private::RawValue":"["}}"#;
+    let page = format!(r#"{{"metadata":{{}},"items":[{object}]}}"#);
+    let change = format!(r#"{{"type":"MODIFIED","object":{object}}}"#) + "\n";
+    let steps = followed(vec![(200, page), (200, change)]).await;
+    assert_eq!(steps, ["restart", "listed a", "synced", "changed a"]);
+}

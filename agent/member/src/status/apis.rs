@@ -14,7 +14,7 @@ use http::{Request, header};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::call::Failure;
+use crate::{answer::ask, call::Failure};
 
 /// One answer asks for both forms; servers without the first give the second.
 const ACCEPT: &str =
@@ -272,10 +272,9 @@ async fn get(client: &kube::Client, path: &str) -> Result<Value, Failure> {
         .header(header::ACCEPT, ACCEPT)
         .body(Vec::new())
         .map_err(|error| Failure::Garbled(error.to_string()))?;
-    match tokio::time::timeout(DEADLINE, client.request(request)).await {
-        Ok(answer) => Ok(answer?),
-        Err(_) => Err(Failure::Late(DEADLINE)),
-    }
+    tokio::time::timeout(DEADLINE, ask(client, request))
+        .await
+        .map_err(|_| Failure::Late(DEADLINE))?
 }
 
 /// Asks the member for everything that it serves. Fails only when nothing can be known.
@@ -297,14 +296,14 @@ pub async fn discover(client: &kube::Client) -> Result<Catalogue, Failure> {
                 format!("/api/{name}")
             };
             let answer = get(client, &path).await;
-            (name, answer)
+            (name, answer.map(|answer| listed(&answer)))
         })
         .buffer_unordered(AT_ONCE)
         .collect::<Vec<_>>()
         .await;
     for (name, answer) in answers {
         match answer {
-            Ok(answer) => catalogue.insert(name, listed(&answer)),
+            Ok(resources) => catalogue.insert(name, resources),
             Err(failure) => {
                 tracing::debug!(group_version = name, error = %failure, "discovery failed in part");
                 catalogue.unread.insert(name);
