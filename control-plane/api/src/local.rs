@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use evenkeel_store::{Change, Fence, Precondition};
+use evenkeel_store::{Change, Fence, Object, Precondition};
 use serde_json::Value;
 
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
     clock,
     failure::Failure,
     kind::Kind,
-    object::encode,
+    object::{encode, meta},
     request::{
         body::Media,
         query::{ListOptions, WriteOptions},
@@ -225,7 +225,7 @@ impl Client {
         object: Value,
         subresource: Option<&str>,
     ) -> Result<Answer, Failure> {
-        let name = crate::object::meta::name(&object).to_owned();
+        let name = meta::name(&object).to_owned();
         let call = self.call(kind, "update", namespace, &name, subresource);
         let object = named(object, kind);
         update::update(&self.server, &call, &WriteOptions::default(), object.into()).await
@@ -239,7 +239,7 @@ impl Client {
         namespace: Option<&str>,
         mut object: Value,
     ) -> Result<Value, Failure> {
-        let name = crate::object::meta::name(&object).to_owned();
+        let name = meta::name(&object).to_owned();
         let call = self.call(kind, "update", namespace, &name, None);
         let Some(revision) = write::condition(&object)? else {
             return Err(Failure::internal("what is put as it is names its state"));
@@ -290,7 +290,7 @@ impl Client {
         subresource: Option<&str>,
         force: bool,
     ) -> Result<Value, Failure> {
-        let name = crate::object::meta::name(&config).to_owned();
+        let name = meta::name(&config).to_owned();
         let text = named(config, kind).to_string();
         let options = WriteOptions {
             field_manager: self.manager.as_ref().to_owned(),
@@ -318,6 +318,21 @@ impl Client {
         preconditions: &Preconditions,
     ) -> Result<(), Failure> {
         self.delete_with(kind, namespace, name, preconditions, None)
+            .await
+    }
+
+    /// Deletes an object that was listed, and no namesake that came since: that is a conflict.
+    pub(crate) async fn delete_listed(
+        &self,
+        kind: &Arc<Kind>,
+        object: &Object,
+    ) -> Result<(), Failure> {
+        let preconditions = Preconditions {
+            uid: Some(meta::uid(&encode::decode(object, kind)).to_owned()),
+            resource_version: None,
+        };
+        let key = &object.key;
+        self.delete(kind, key.namespace(), key.name(), &preconditions)
             .await
     }
 

@@ -1,13 +1,23 @@
 //! Garbage collection, rule by rule: who goes, who stays, and with which owners.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use evenkeel_api::{
     Server,
-    kind::{Kind, KindScope},
+    kind::{Conversion, Kind, KindScope},
     lifecycle,
+    schema::TypeRef,
 };
+use evenkeel_store::{Change, Key, Precondition, Resource, Write};
+use futures::{FutureExt as _, future::BoxFuture};
 use http::Request;
 use http_body_util::{BodyExt as _, Full};
 use serde_json::{Value, json};
@@ -43,17 +53,63 @@ fn path(name: &str) -> String {
     }
 }
 
+/// Fails a test in which clusters are decoded more often than any of them needs.
+#[derive(Default)]
+struct Reads(AtomicUsize);
+
+impl Conversion for Reads {
+    fn storage_version(&self) -> &'static str {
+        "test.example.io/v1"
+    }
+
+    fn changes_what_is_read(&self) -> bool {
+        true
+    }
+
+    fn store(&self, _: &mut Value) {}
+
+    fn read(&self, _: &mut Value) {
+        let reads = self.0.fetch_add(1, Ordering::Relaxed);
+        assert!(reads < 200, "clusters are decoded over and over");
+    }
+
+    fn merge_schema(&self, _: &str) -> Option<TypeRef> {
+        None
+    }
+}
+
+/// Controllers that stand still between their turns.
+struct Controllers(BoxFuture<'static, ()>);
+
+impl Controllers {
+    /// Lets them do all there is to do: over a store in memory they yield, but wait for nothing.
+    async fn turn(&mut self) {
+        for _ in 0..100 {
+            assert!(self.0.as_mut().now_or_never().is_none());
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
 impl World {
     async fn new() -> Self {
+        let (world, controllers) = Self::in_turns().await;
+        tokio::spawn(controllers.0);
+        world
+    }
+
+    async fn in_turns() -> (Self, Controllers) {
         let server = small::builder()
             .authorizer(Arc::new(small::AllowAll))
             .build();
         server.registry().register([Kind {
             scope: KindScope::Cluster,
+            conversion: Some(Arc::new(Reads::default())),
             ..Kind::new("test.example.io", "v1", "Cluster", "clusters", "cluster")
         }]);
         let stop = CancellationToken::new();
-        tokio::spawn(lifecycle::run(Arc::clone(&server), None, stop.clone()));
+        let running = lifecycle::run(Arc::clone(&server), None, stop.clone());
+        let mut controllers = Controllers(running.boxed());
         let world = Self {
             server,
             stop,
@@ -63,7 +119,14 @@ impl World {
             let namespace = json!({"metadata": {"name": name}});
             world.send("POST", "/api/v1/namespaces", &namespace).await;
         }
-        world
+        controllers.turn().await;
+        (world, controllers)
+    }
+
+    async fn set(&self, name: &str, field: &str, value: Value) {
+        let patch = json!({"metadata": {field: value}});
+        let (code, answer) = self.send("PATCH", &path(name), &patch).await;
+        assert_eq!(code, 200, "{name}: {answer}");
     }
 
     async fn send(&self, method: &str, path: &str, body: &Value) -> (u16, Value) {
@@ -294,4 +357,124 @@ async fn owners_in_a_circle_do_not_wait_for_each_other() {
     world.delete("one", "Foreground").await;
     world.goes("one").await;
     world.goes("two").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_circle_in_the_foreground_does_not_make_the_collector_spin() {
+    for owner in ["all-one", "all-two"] {
+        let (mut world, mut controllers) = World::in_turns().await;
+        world.make("all-one", &[]).await;
+        world.make("all-two", &[("all-one", true)]).await;
+        let references = world.references(&[(owner, true)]);
+        world.set("all-one", "ownerReferences", references).await;
+        world.delete("all-one", "Foreground").await;
+        world.delete("all-two", "Foreground").await;
+        controllers.turn().await;
+        world.set("all-one", "ownerReferences", Value::Null).await;
+        controllers.turn().await;
+        assert_eq!(world.owners("all-one").await, None, "{owner}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_namespace_that_was_made_anew_is_not_emptied() {
+    let (mut world, mut controllers) = World::in_turns().await;
+    let own = "/api/v1/namespaces/a";
+    assert_eq!(world.send("DELETE", own, &Value::Null).await.0, 200);
+    let forced = Write {
+        key: Key::new(Resource::new("", "namespaces"), None, "a"),
+        precondition: Precondition::At(world.server.store().revision()),
+        change: Change::Delete,
+    };
+    world.server.store().commit(vec![forced]).await.unwrap();
+    let namespace = json!({"metadata": {"name": "a"}});
+    world.send("POST", "/api/v1/namespaces", &namespace).await;
+    world.make("new", &[]).await;
+    controllers.turn().await;
+    assert!(world.owners("new").await.is_some());
+    let (_, namespace) = world.send("GET", own, &Value::Null).await;
+    assert_eq!(namespace["spec"]["finalizers"], json!(["kubernetes"]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dependent_behind_a_backlog_is_not_overlooked() {
+    for (policy, waits) in [("Orphan", false), ("Foreground", true)] {
+        let (mut world, mut controllers) = World::in_turns().await;
+        world.make("all-owner", &[]).await;
+        for name in ["one", "two", "three", "four"] {
+            world.make(name, &[]).await;
+        }
+        world.make("late", &[("all-owner", true)]).await;
+        world.set("late", "finalizers", json!(["x.io/hold"])).await;
+        world.delete("all-owner", policy).await;
+        controllers.turn().await;
+        assert_eq!(world.owners("all-owner").await.is_some(), waits, "{policy}");
+        let owners = world.owners("late").await.expect("the dependent");
+        assert_eq!(owners.len(), usize::from(waits), "{policy}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_owner_is_not_decoded_once_for_each_reference_to_its_name() {
+    let (mut world, mut controllers) = World::in_turns().await;
+    world.make("all-owner", &[]).await;
+    world.make("many", &[]).await;
+    let mut references = world.references(&[("all-owner", false); 300]);
+    for place in 1..300_usize {
+        references[place]["uid"] = place.to_string().into();
+    }
+    world.set("many", "ownerReferences", references).await;
+    controllers.turn().await;
+    assert_eq!(world.owners("many").await, Some(vec!["all-owner".into()]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_owner_does_not_wait_for_a_dependent_that_was_left_to_another() {
+    let (mut world, mut controllers) = World::in_turns().await;
+    world.make("owner", &[]).await;
+    world.make("other", &[]).await;
+    let owners = [("owner", true), ("other", false)];
+    world.make("shared", &owners).await;
+    controllers.turn().await;
+    world.delete("owner", "Foreground").await;
+    controllers.turn().await;
+    assert_eq!(world.owners("owner").await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_owner_does_not_wait_for_a_dependent_that_stopped_to_block() {
+    for left in [vec![], vec![("owner", false)]] {
+        let (mut world, mut controllers) = World::in_turns().await;
+        world.make("owner", &[]).await;
+        world.make("held", &[("owner", true)]).await;
+        world.set("held", "finalizers", json!(["x.io/hold"])).await;
+        world.delete("owner", "Foreground").await;
+        controllers.turn().await;
+        assert!(world.owners("owner").await.is_some());
+        let references = world.references(&left);
+        world.set("held", "ownerReferences", references).await;
+        controllers.turn().await;
+        assert_eq!(world.owners("owner").await, None, "{left:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_end_that_a_slow_watch_lost_leaves_no_dependent_behind() {
+    let (mut world, mut controllers) = World::in_turns().await;
+    world.make("all-owner", &[]).await;
+    world.make("left", &[("all-owner", false)]).await;
+    controllers.turn().await;
+    let store = world.server.store();
+    let table = world.server.registry().table();
+    let kind = table.find_kind("test.example.io", "Cluster").unwrap();
+    let key = Key::new(kind.resource(), None, "all-owner");
+    let owner = world.send("GET", &path("all-owner"), &Value::Null).await.1;
+    let body = evenkeel_api::encode(&owner, kind);
+    // More than may wait for a watcher.
+    for _ in 0..10_000 {
+        store.renew(&key, body.clone()).unwrap();
+    }
+    world.delete("all-owner", "Background").await;
+    controllers.turn().await;
+    assert_eq!(world.owners("left").await, None);
 }

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use evenkeel_store::{Resource, Scope, Watch};
+use evenkeel_store::{Key, Resource, Scope, Watch};
 use serde_json::Value;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -19,7 +19,7 @@ use crate::{
     clock,
     failure::Failure,
     kind::Kind,
-    local::{Client, Preconditions},
+    local::Client,
     object::{encode, meta},
     server::Server,
 };
@@ -248,7 +248,7 @@ impl Definitions {
             .and_then(|resource| table.find_resource(resource))
             .cloned();
         if let Some(kind) = kind
-            && !self.empty(&kind).await?
+            && !self.empty(definition, &kind).await?
         {
             self.report_deletion(definition).await?;
             return Ok(false);
@@ -265,16 +265,19 @@ impl Definitions {
     }
 
     /// Deletes the objects of a kind; whether none is left.
-    async fn empty(&self, kind: &Arc<Kind>) -> Result<bool, Failure> {
+    async fn empty(&self, definition: &Value, kind: &Arc<Kind>) -> Result<bool, Failure> {
         let store = self.client.server().store();
         let scope = Scope::all(kind.resource());
-        for object in store.list_and_watch(&scope).0.objects {
-            let key = &object.key;
-            let deleted = self
-                .client
-                .delete(kind, key.namespace(), key.name(), &Preconditions::default())
-                .await;
-            match deleted {
+        let objects = store.list_and_watch(&scope).0.objects;
+        // Since the pass began another process may have ended the definition, and these may be a namesake's objects.
+        let name = meta::name(definition);
+        let stored = store.get(&Key::new(self.kind.resource(), None, name));
+        let stored = stored.map(|stored| encode::decode(&stored, &self.kind));
+        if stored.as_ref().map(meta::uid) != Some(meta::uid(definition)) {
+            return Err(Failure::not_found(GROUP, PLURAL, name));
+        }
+        for object in objects {
+            match self.client.delete_listed(kind, &object).await {
                 Err(failure) if failure.code != http::StatusCode::NOT_FOUND => return Err(failure),
                 _ => {}
             }
@@ -303,4 +306,32 @@ impl Definitions {
 
 fn scope() -> Scope {
     Scope::all(Resource::new(GROUP, PLURAL))
+}
+
+#[cfg(test)]
+mod tests {
+    use evenkeel_store::{Store, StoreOptions};
+    use serde_json::json;
+
+    use super::*;
+    use crate::kind::{KindScope, Registry};
+
+    #[tokio::test]
+    async fn a_definition_that_has_ended_meanwhile_deletes_nothing() {
+        let thing = Kind {
+            scope: KindScope::Cluster,
+            ..Kind::new("example.org", "v1", "Thing", "things", "thing")
+        };
+        let registry = Arc::new(Registry::new([thing, crate::definition::kind(None)]));
+        let kind = Arc::clone(&registry.table().kinds[0]);
+        let store = Store::in_memory(StoreOptions::without_attributes());
+        let server = Server::builder(store, registry).build();
+        let definitions = Definitions::load(&server).expect("the kind");
+        let client = &definitions.client;
+        let object = json!({"metadata": {"name": "new"}});
+        client.add(&kind, None, object).await.expect("an object");
+        let ended = json!({"metadata": {"name": "things.example.org", "uid": "old"}});
+        assert!(definitions.empty(&ended, &kind).await.is_err());
+        assert!(client.get(&kind, None, "new").await.is_ok());
+    }
 }

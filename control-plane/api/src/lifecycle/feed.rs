@@ -1,9 +1,15 @@
 //! Changes of all kinds in one stream.
 
-use std::{pin::Pin, sync::Arc, time::Duration};
+use std::{
+    collections::VecDeque,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
 
-use evenkeel_store::{Event, EventKind, Object, Resource, Scope};
-use futures::{Stream, StreamExt as _, stream, stream::SelectAll};
+use evenkeel_store::{Event, EventKind, Object, Resource, Scope, Watch};
+use futures::{FutureExt as _, Stream, StreamExt as _, stream::SelectAll};
 use tokio::time::Instant;
 
 use crate::{
@@ -20,12 +26,26 @@ pub(super) enum Change {
     Present(Arc<Object>),
     /// An object is gone; its last state.
     Gone(Arc<Object>),
+    /// A watch was too slow: objects may be gone of which that is never told.
+    Lost,
     /// Nothing happened for a while.
     Quiet,
 }
 
-/// `Sync` too, since the collector is borrowed across waits.
-type Events = Pin<Box<dyn Stream<Item = (Resource, Option<Event>)> + Send + Sync>>;
+/// The events of one resource. `None` in the place of an event: some are lost, and no more come.
+struct Events {
+    resource: Resource,
+    watch: Watch,
+}
+
+impl Stream for Events {
+    type Item = (Resource, Option<Event>);
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let polled = self.watch.poll_next(cx);
+        polled.map(|event| event.map(|event| (self.resource.clone(), event.ok())))
+    }
+}
 
 /// Every stored kind that is wanted, watched. A watch that was too slow starts anew, with everything that is there.
 pub(super) struct Feed {
@@ -34,7 +54,8 @@ pub(super) struct Feed {
     table: Option<Arc<Table>>,
     watched: Vec<Resource>,
     events: SelectAll<Events>,
-    initial: Vec<Arc<Object>>,
+    /// What was taken from the store and is not told yet, the oldest first.
+    untold: VecDeque<Change>,
     refresh: Instant,
 }
 
@@ -46,7 +67,7 @@ impl Feed {
             table: None,
             watched: Vec::new(),
             events: SelectAll::new(),
-            initial: Vec::new(),
+            untold: VecDeque::new(),
             refresh: Instant::now(),
         };
         feed.subscribe();
@@ -81,53 +102,71 @@ impl Feed {
             .server()
             .store()
             .list_and_watch(&Scope::all(resource.clone()));
-        self.initial.extend(listing.objects);
-        let events = stream::unfold(Some(watch), move |watch| {
-            let resource = resource.clone();
-            async move {
-                let mut watch = watch?;
-                match watch.next().await? {
-                    Ok(event) => Some(((resource, Some(event)), Some(watch))),
-                    Err(_lagged) => Some(((resource, None), None)),
-                }
-            }
-        });
-        self.events.push(Box::pin(events));
+        self.untold
+            .extend(listing.objects.into_iter().map(Change::Present));
+        self.events.push(Events { resource, watch });
     }
 
     /// The next change. Renewals of volatile objects are passed over.
     pub async fn next(&mut self) -> Change {
         loop {
-            if let Some(object) = self.initial.pop() {
-                return Change::Present(object);
+            if let Some(change) = self.untold.pop_front() {
+                return change;
             }
-            let event = tokio::select! {
-                Some(event) = self.events.next() => event,
-                () = tokio::time::sleep_until(self.refresh) => {
-                    self.refresh = Instant::now() + REFRESH;
-                    self.subscribe();
-                    return Change::Quiet;
-                }
-            };
-            match event {
-                (resource, None) => self.open(resource),
-                (_, Some(event)) => match event.kind {
-                    EventKind::Deleted => return Change::Gone(event.object),
-                    EventKind::Modified
-                        if event
-                            .previous
-                            .as_ref()
-                            .is_some_and(|before| before.revision == event.object.revision) => {}
-                    EventKind::Added | EventKind::Modified => {
-                        return Change::Present(event.object);
-                    }
-                },
+            tokio::select! {
+                Some((resource, event)) = self.events.next() => self.note(resource, event),
+                () = tokio::time::sleep_until(self.refresh) => self.tick(),
+            }
+        }
+    }
+
+    /// All changes that were not told yet, up to what reads of the store show now. [`next`](Self::next) keeps no order
+    /// between kinds.
+    pub fn backlog(&mut self) -> VecDeque<Change> {
+        if self.refresh <= Instant::now() {
+            self.tick();
+        }
+        self.subscribe();
+        let mut taken = Vec::new();
+        // Each watch is asked, since a change can be read before its watcher is woken. An empty one is not polled: it
+        // would forget whom to wake.
+        for events in &mut self.events {
+            while events.watch.progress().is_none()
+                && let Some(Some(event)) = events.next().now_or_never()
+            {
+                taken.push(event);
+            }
+        }
+        for (resource, event) in taken {
+            self.note(resource, event);
+        }
+        std::mem::take(&mut self.untold)
+    }
+
+    fn tick(&mut self) {
+        self.refresh = Instant::now() + REFRESH;
+        self.untold.push_back(Change::Quiet);
+        self.subscribe();
+    }
+
+    fn note(&mut self, resource: Resource, event: Option<Event>) {
+        let Some(event) = event else {
+            self.untold.push_back(Change::Lost);
+            self.open(resource);
+            return;
+        };
+        let before = event.previous.map(|before| before.revision);
+        match event.kind {
+            EventKind::Deleted => self.untold.push_back(Change::Gone(event.object)),
+            EventKind::Modified if before == Some(event.object.revision) => {}
+            EventKind::Added | EventKind::Modified => {
+                self.untold.push_back(Change::Present(event.object));
             }
         }
     }
 
     /// Whether everything that was there at the start was told.
     pub fn is_caught_up(&self) -> bool {
-        self.initial.is_empty()
+        self.untold.is_empty()
     }
 }

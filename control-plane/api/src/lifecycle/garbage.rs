@@ -3,7 +3,8 @@
 //! 1. An object all of whose owners are gone is deleted.
 //! 2. An object that still has an owner loses its references to those that are gone.
 //! 3. An owner that is deleted in the foreground waits until the dependents that block it are gone; they are deleted.
-//! 4. Owners in a circle, all in the foreground, do not wait for each other: one of them stops to block.
+//! 4. A deletion in the foreground that comes round a circle of owners ends: the last of them stops to block. A circle
+//!    all of which was deleted in the foreground by others waits until somebody breaks it, as in Kubernetes.
 //! 5. The dependents of an owner that is deleted as an orphan lose their reference to it, and stay.
 //!
 //! Owners are looked up in the store when it matters; only dependents are kept in mind.
@@ -16,6 +17,7 @@ use std::{
 use evenkeel_store::{Key, Object};
 use http::StatusCode;
 use serde_json::Value;
+use tokio::task::coop::consume_budget;
 
 use super::feed::{Change, Feed};
 use crate::{
@@ -27,6 +29,7 @@ use crate::{
     verb::{
         delete::{FOREGROUND, ORPHAN, Propagation},
         update::{self, Candidate, Part, Source},
+        write,
     },
 };
 
@@ -78,6 +81,7 @@ pub(super) async fn run(client: Client) {
         feed: Feed::new(client.clone(), |_| true),
         client,
         dependents: Dependents::default(),
+        held: HashMap::new(),
         queue: VecDeque::new(),
         queued: HashSet::new(),
         failed: Vec::new(),
@@ -91,6 +95,9 @@ struct Collector {
     client: Client,
     feed: Feed,
     dependents: Dependents,
+    /// Owners that wait in the foreground, each under one dependent that blocks it: until that one changes, it waits
+    /// whatever the others do.
+    held: HashMap<Key, HashSet<Key>>,
     queue: VecDeque<Key>,
     queued: HashSet<Key>,
     /// What did not work and is tried again when it is quiet.
@@ -101,19 +108,13 @@ impl Collector {
     /// Takes in a change, and looks at what it concerns. Nothing is judged before everything was seen once: an owner
     /// that was not seen yet would look gone.
     async fn step(&mut self) {
-        match self.feed.next().await {
-            Change::Present(object) => self.present(&object),
-            Change::Gone(object) => self.gone(&object),
-            Change::Quiet => {
-                for key in std::mem::take(&mut self.failed) {
-                    self.enqueue(key);
-                }
-            }
-        }
+        let change = self.feed.next().await;
+        self.take_in(change);
         if !self.feed.is_caught_up() {
             return;
         }
         while let Some(key) = self.queue.pop_front() {
+            consume_budget().await;
             self.queued.remove(&key);
             if let Err(failure) = self.look_at(&key).await
                 && failure.code != StatusCode::NOT_FOUND
@@ -124,6 +125,41 @@ impl Collector {
         }
     }
 
+    fn take_in(&mut self, change: Change) {
+        match change {
+            Change::Present(object) => self.present(&object),
+            Change::Gone(object) => self.gone(&object),
+            Change::Lost => {
+                let mut keys = self.dependents.owners.keys().cloned().collect::<Vec<_>>();
+                keys.extend(std::mem::take(&mut self.held).into_values().flatten());
+                for key in keys {
+                    self.enqueue(key);
+                }
+            }
+            Change::Quiet => {
+                for key in std::mem::take(&mut self.failed) {
+                    self.enqueue(key);
+                }
+            }
+        }
+    }
+
+    /// The dependents of an owner, with all that were written before it was read: the store is ahead of the feed.
+    async fn all_dependents(&mut self, owner: &str) -> Vec<Key> {
+        for change in self.feed.backlog() {
+            consume_budget().await;
+            self.take_in(change);
+        }
+        self.dependents.of(owner)
+    }
+
+    /// The owners that wait for this dependent are looked at again.
+    fn wake_owners(&mut self, dependent: &Key) {
+        for owner in self.held.remove(dependent).into_iter().flatten() {
+            self.enqueue(owner);
+        }
+    }
+
     fn enqueue(&mut self, key: Key) {
         if self.queued.insert(key.clone()) {
             self.queue.push_back(key);
@@ -131,6 +167,7 @@ impl Collector {
     }
 
     fn present(&mut self, object: &Object) {
+        self.wake_owners(&object.key);
         let text = std::str::from_utf8(&object.json).unwrap_or_default();
         let owned = text.contains("\"ownerReferences\"");
         if !owned {
@@ -152,26 +189,22 @@ impl Collector {
     }
 
     fn gone(&mut self, object: &Object) {
+        self.wake_owners(&object.key);
         self.dependents.remove(&object.key);
         let value: Value = serde_json::from_slice(&object.json).unwrap_or_default();
         for dependent in self.dependents.of(meta::uid(&value)) {
             self.enqueue(dependent);
         }
-        // An owner that waits for this one is looked at again.
-        let table = self.client.server().registry().table();
-        for reference in meta::list(&value, "ownerReferences") {
-            if let Some((_, owner)) = owner_key(&table, &object.key, reference) {
-                self.enqueue(owner);
-            }
-        }
     }
 
     async fn look_at(&mut self, key: &Key) -> Result<(), Failure> {
         let table = self.client.server().registry().table();
-        let (Some(object), Some(kind)) = (
-            self.client.server().store().get(key),
-            table.find_resource(&key.resource).cloned(),
-        ) else {
+        let Some(object) = self.client.server().store().get(key) else {
+            // Its end may have been lost.
+            self.dependents.remove(key);
+            return Ok(());
+        };
+        let Some(kind) = table.find_resource(&key.resource).cloned() else {
             return Ok(());
         };
         let value = encode::decode(&object, &kind);
@@ -186,32 +219,34 @@ impl Collector {
         let finalizers = meta::finalizers(value);
         let uid = meta::uid(value);
         if finalizers.contains(&ORPHAN) {
-            for dependent in self.dependents.of(uid) {
+            for dependent in self.all_dependents(uid).await {
+                consume_budget().await;
                 release(&self.client, &dependent, &[uid]).await?;
             }
-            return drop_finalizer(&self.client, key, ORPHAN).await;
+            return drop_finalizer(&self.client, key, uid, ORPHAN).await;
         }
         if finalizers.contains(&FOREGROUND) {
             let mut blocked = false;
-            for dependent in self.dependents.of(uid) {
-                blocked |= self.blocks(&dependent, uid);
-                self.enqueue(dependent);
+            for dependent in self.all_dependents(uid).await {
+                consume_budget().await;
+                let Some(object) = self.client.server().store().get(&dependent) else {
+                    continue;
+                };
+                if !blocked && blocks(&object, uid) {
+                    blocked = true;
+                    let owners = self.held.entry(dependent.clone()).or_default();
+                    owners.insert(key.clone());
+                }
+                // One that is being deleted needs nothing more, and in a circle it would lead back here without end.
+                if !write::is_terminating(&object) {
+                    self.enqueue(dependent);
+                }
             }
             if !blocked {
-                return drop_finalizer(&self.client, key, FOREGROUND).await;
+                return drop_finalizer(&self.client, key, uid, FOREGROUND).await;
             }
         }
         Ok(())
-    }
-
-    fn blocks(&self, dependent: &Key, owner: &str) -> bool {
-        let Some(object) = self.client.server().store().get(dependent) else {
-            return false;
-        };
-        let value: Value = serde_json::from_slice(&object.json).unwrap_or_default();
-        meta::list(&value, "ownerReferences")
-            .iter()
-            .any(|reference| reference["uid"] == owner && reference["blockOwnerDeletion"] == true)
     }
 
     /// An object that is owned: see whether its owners still are there.
@@ -227,9 +262,11 @@ impl Collector {
             return Ok(());
         }
         let (mut solid, mut waiting, mut gone) = (0, Vec::new(), Vec::new());
+        let mut read = HashMap::new();
         for reference in references {
+            consume_budget().await;
             let uid = reference["uid"].as_str().unwrap_or_default();
-            match self.state_of(table, key, reference) {
+            match self.state_of(table, key, reference, &mut read) {
                 Owner::Solid | Owner::Unknown => solid += 1,
                 Owner::Waiting => waiting.push(uid),
                 Owner::Gone => gone.push(uid),
@@ -243,15 +280,20 @@ impl Collector {
                 release(&self.client, key, &gone).await
             };
         }
-        let dependents = self.dependents.of(meta::uid(value));
-        let in_circle = !waiting.is_empty() && dependents.iter().any(|key| self.waits(key));
-        if in_circle {
-            unblock(&self.client, key).await?;
-        }
-        let propagation = if !waiting.is_empty() && !dependents.is_empty() {
-            Propagation::Foreground
+        // Its own dependents matter only to an owner that waits.
+        let dependents = if waiting.is_empty() {
+            Vec::new()
         } else {
+            self.all_dependents(meta::uid(value)).await
+        };
+        let in_circle = dependents.iter().any(|key| self.waits(key));
+        if in_circle {
+            unblock(&self.client, key, meta::uid(value)).await?;
+        }
+        let propagation = if dependents.is_empty() {
             Propagation::Background
+        } else {
+            Propagation::Foreground
         };
         let own = meta::finalizers(value);
         let keeps = own.contains(&ORPHAN) || own.contains(&FOREGROUND);
@@ -277,37 +319,65 @@ impl Collector {
         let object = self.client.server().store().get(key);
         object.is_some_and(|object| {
             let value: Value = serde_json::from_slice(&object.json).unwrap_or_default();
-            meta::is_terminating(&value) && meta::finalizers(&value).contains(&FOREGROUND)
+            is_in_foreground(&value)
         })
     }
 
-    fn state_of(&self, table: &Table, dependent: &Key, reference: &Value) -> Owner {
+    /// `read`: the owners that were read for this dependent, since any number of its references may name one.
+    fn state_of(
+        &self,
+        table: &Table,
+        dependent: &Key,
+        reference: &Value,
+        read: &mut HashMap<Key, Found>,
+    ) -> Owner {
         let Some((kind, key)) = owner_key(table, dependent, reference) else {
             return Owner::Unknown;
         };
         let Some(object) = self.client.server().store().get(&key) else {
             return Owner::Gone;
         };
-        let owner = encode::decode(&object, &kind);
-        if reference["uid"] != meta::uid(&owner) {
+        let owner = read.entry(key).or_insert_with(|| {
+            let owner = encode::decode(&object, &kind);
+            Found {
+                uid: meta::uid(&owner).to_owned(),
+                in_foreground: is_in_foreground(&owner),
+            }
+        });
+        if reference["uid"] != owner.uid {
             return Owner::Gone;
         }
-        if meta::is_terminating(&owner)
-            && meta::finalizers(&owner).contains(&FOREGROUND)
-            && reference["blockOwnerDeletion"] == true
-        {
+        if owner.in_foreground && reference["blockOwnerDeletion"] == true {
             return Owner::Waiting;
         }
         Owner::Solid
     }
 }
 
+/// What matters of the object that has an owner's name.
+struct Found {
+    uid: String,
+    in_foreground: bool,
+}
+
+fn is_in_foreground(object: &Value) -> bool {
+    meta::is_terminating(object) && meta::finalizers(object).contains(&FOREGROUND)
+}
+
+fn blocks(dependent: &Object, owner: &str) -> bool {
+    let value: Value = serde_json::from_slice(&dependent.json).unwrap_or_default();
+    meta::list(&value, "ownerReferences")
+        .iter()
+        .any(|reference| reference["uid"] == owner && reference["blockOwnerDeletion"] == true)
+}
+
 /// Takes references to owners out of an object.
 async fn release(client: &Client, key: &Key, owners: &[&str]) -> Result<(), Failure> {
+    let owners = owners.iter().copied().collect::<HashSet<_>>();
     edit(client, key, |object| {
         let kept = meta::list(object, "ownerReferences")
             .iter()
-            .filter(|reference| !owners.contains(&reference["uid"].as_str().unwrap_or_default()))
+            .filter(|reference| !owners.contains(reference["uid"].as_str().unwrap_or_default()))
             .cloned()
             .collect::<Vec<_>>();
         meta::set(object, "ownerReferences", kept);
@@ -316,8 +386,11 @@ async fn release(client: &Client, key: &Key, owners: &[&str]) -> Result<(), Fail
 }
 
 /// Lets no owner wait for an object any more.
-async fn unblock(client: &Client, key: &Key) -> Result<(), Failure> {
+async fn unblock(client: &Client, key: &Key, uid: &str) -> Result<(), Failure> {
     edit(client, key, |object| {
+        if meta::uid(object) != uid {
+            return;
+        }
         let mut references = meta::list(object, "ownerReferences").to_vec();
         for reference in &mut references {
             if reference["blockOwnerDeletion"] == true {
@@ -329,8 +402,16 @@ async fn unblock(client: &Client, key: &Key) -> Result<(), Failure> {
     .await
 }
 
-async fn drop_finalizer(client: &Client, key: &Key, finalizer: &str) -> Result<(), Failure> {
+async fn drop_finalizer(
+    client: &Client,
+    key: &Key,
+    uid: &str,
+    finalizer: &str,
+) -> Result<(), Failure> {
     edit(client, key, |object| {
+        if meta::uid(object) != uid {
+            return;
+        }
         let kept = meta::finalizers(object)
             .into_iter()
             .filter(|kept| *kept != finalizer)

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use evenkeel_store::Scope;
+use evenkeel_store::{Key, Scope};
 use http::StatusCode;
 use serde_json::{Value, json};
 
@@ -14,7 +14,7 @@ use crate::{
     clock,
     failure::Failure,
     kind::{Kind, KindScope, Storage},
-    local::{Client, Preconditions},
+    local::Client,
     object::{encode, meta},
     request::query::WriteOptions,
     verb::{
@@ -47,7 +47,7 @@ pub(super) async fn run(client: Client) {
                 continue;
             }
             Change::Present(_) => continue,
-            Change::Quiet => {}
+            Change::Lost | Change::Quiet => {}
         }
         let table = client.server().registry().table();
         let Some(kind) = table.find_resource(&resource).cloned() else {
@@ -80,9 +80,39 @@ struct Remains {
     failures: BTreeSet<String>,
 }
 
+/// A namespace that is being deleted. At any time somebody may finalize it and make another one of its name.
+struct Ending<'a> {
+    kind: &'a Arc<Kind>,
+    name: &'a str,
+    uid: String,
+}
+
+impl Ending<'_> {
+    /// Fails with code 404 unless that is this very namespace, being deleted.
+    fn confirm(&self, namespace: &Value) -> Result<(), Failure> {
+        if meta::uid(namespace) == self.uid && meta::is_terminating(namespace) {
+            return Ok(());
+        }
+        Err(Failure::not_found(
+            self.kind.group,
+            self.kind.plural,
+            self.name,
+        ))
+    }
+}
+
+/// The namespace that has a name now; null when there is none.
+fn stored(client: &Client, kind: &Kind, name: &str) -> Value {
+    let key = Key::new(kind.resource(), None, name);
+    let object = client.server().store().get(&key);
+    object.map_or(Value::Null, |object| encode::decode(&object, kind))
+}
+
 /// One step of a namespace's end; whether it is done.
 async fn terminate(client: &Client, kind: &Arc<Kind>, name: &str) -> Result<bool, Failure> {
-    let remains = empty(client, name).await;
+    let uid = meta::uid(&stored(client, kind, name)).to_owned();
+    let ending = Ending { kind, name, uid };
+    let remains = empty(client, &ending).await?;
     if remains.objects.is_empty() {
         let call = client.call(kind, "update", None, name, Some("finalize"));
         update::change(
@@ -91,12 +121,15 @@ async fn terminate(client: &Client, kind: &Arc<Kind>, name: &str) -> Result<bool
             &WriteOptions::default(),
             Part::Own,
             Source::Patch,
-            |old| Ok(Candidate::new(without_finalizer(old))),
+            |old| {
+                ending.confirm(old)?;
+                Ok(Candidate::new(without_finalizer(old)))
+            },
         )
         .await?;
         return Ok(true);
     }
-    report(client, kind, name, &remains).await?;
+    report(client, &ending, &remains).await?;
     Ok(false)
 }
 
@@ -117,7 +150,7 @@ fn without_finalizer(namespace: &Value) -> Value {
 }
 
 /// Deletes what is in a namespace, and counts what stays all the same.
-async fn empty(client: &Client, namespace: &str) -> Remains {
+async fn empty(client: &Client, ending: &Ending<'_>) -> Result<Remains, Failure> {
     let mut remains = Remains::default();
     let table = client.server().registry().table();
     let mut seen = Vec::new();
@@ -129,19 +162,16 @@ async fn empty(client: &Client, namespace: &str) -> Remains {
         {
             continue;
         }
-        let scope = Scope::namespace(resource.clone(), namespace);
+        let scope = Scope::namespace(resource.clone(), ending.name);
         seen.push(resource);
-        for object in client.server().store().list_and_watch(&scope).0.objects {
+        let objects = client.server().store().list_and_watch(&scope).0.objects;
+        if !objects.is_empty() {
+            // After the listing, so that nothing in it can belong to a namesake.
+            ending.confirm(&stored(client, ending.kind, ending.name))?;
+        }
+        for object in objects {
             if !write::is_terminating(&object) {
-                let deleted = client
-                    .delete(
-                        kind,
-                        Some(namespace),
-                        object.key.name(),
-                        &Preconditions::default(),
-                    )
-                    .await;
-                match deleted {
+                match client.delete_listed(kind, &object).await {
                     // The others go all the same.
                     Err(failure) if failure.code != StatusCode::NOT_FOUND => {
                         remains.failures.insert(failure.message);
@@ -162,16 +192,11 @@ async fn empty(client: &Client, namespace: &str) -> Remains {
             }
         }
     }
-    remains
+    Ok(remains)
 }
 
 /// Says in the namespace's status what is left. The conditions are those of the reference server's controller.
-async fn report(
-    client: &Client,
-    kind: &Arc<Kind>,
-    name: &str,
-    remains: &Remains,
-) -> Result<(), Failure> {
+async fn report(client: &Client, ending: &Ending<'_>, remains: &Remains) -> Result<(), Failure> {
     let objects = remains
         .objects
         .iter()
@@ -240,7 +265,7 @@ async fn report(
         },
     ];
     let now = clock::seconds(clock::now());
-    let call = client.call(kind, "update", None, name, Some("status"));
+    let call = client.call(ending.kind, "update", None, ending.name, Some("status"));
     update::change(
         client.server(),
         &call,
@@ -248,6 +273,7 @@ async fn report(
         Part::Status,
         Source::Patch,
         |old| {
+            ending.confirm(old)?;
             let mut namespace = old.clone();
             let conditions = wanted
                 .iter()
