@@ -345,3 +345,49 @@ async fn thousands_of_faults_make_an_answer_of_bounded_size() {
     let bytes = answer.into_body().collect().await.unwrap().to_bytes();
     assert!(bytes.len() < 8 << 20, "{}", bytes.len());
 }
+
+#[tokio::test]
+async fn a_definition_cannot_have_any_number_of_versions() {
+    let server = server(&Store::in_memory(StoreOptions::without_attributes()));
+    let own = format!("{DEFINITIONS}/gadgets.example.org");
+    for (method, path, count, code) in [
+        ("POST", DEFINITIONS, 129, 422),
+        ("POST", DEFINITIONS, 128, 201),
+        ("PATCH", own.as_str(), 129, 422),
+    ] {
+        let mut definition = gadgets(10);
+        let versions = (1..=count).map(|number: u32| {
+            json!({"name": format!("v{number}"), "served": true, "storage": number == 1,
+                "schema": {"openAPIV3Schema": {"type": "object"}}})
+        });
+        definition["spec"]["versions"] = versions.collect();
+        let (status, answer) = ask(&server, method, path, definition).await;
+        assert_eq!(status.as_u16(), code, "{method} of {count}: {answer}");
+        if code == 422 {
+            assert_eq!(answer["details"]["causes"][0]["field"], "spec.versions");
+        }
+    }
+}
+
+#[test]
+fn openapi_documents_are_not_made_on_a_worker() {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .max_blocking_threads(1)
+        .build()
+        .unwrap();
+    runtime.block_on(async {
+        let server = server(&Store::in_memory(StoreOptions::without_attributes()));
+        for path in ["/openapi/v2", "/openapi/v3", "/openapi/v3/api/v1"] {
+            // While the only other thread is taken, an answer could come from this one alone.
+            let (free, freed) = tokio::sync::oneshot::channel::<()>();
+            let taken = tokio::task::spawn_blocking(move || freed.blocking_recv());
+            let mut answer = Box::pin(ask(&server, "GET", path, Value::Null));
+            let polled = futures::poll!(&mut answer);
+            assert!(polled.is_pending(), "{path}");
+            free.send(()).unwrap();
+            taken.await.unwrap().unwrap();
+            assert_eq!(answer.await.0, StatusCode::OK, "{path}");
+        }
+    });
+}

@@ -15,9 +15,20 @@ use super::{is_true, items, kind::expected_name, schema, text, version};
 
 /// Bytes of a deprecation warning.
 const MAX_WARNING: usize = 256;
+/// Versions of a definition. The reference server has no such limit, but each is a kind with documents of its own.
+const MAX_VERSIONS: usize = 128;
+
+/// With too many versions nothing else is judged: some rules compare each of them with all others.
+fn too_many_versions(definition: &Value) -> Option<FieldError> {
+    let count = items(definition, "/spec/versions").len();
+    (count > MAX_VERSIONS).then(|| FieldError::too_many("spec.versions", count, MAX_VERSIONS))
+}
 
 /// Of a new definition.
 pub(super) fn create(definition: &Value) -> Vec<FieldError> {
+    if let Some(error) = too_many_versions(definition) {
+        return vec![error];
+    }
     let mut errors = Vec::new();
     let name = text(definition, "/metadata/name");
     if name != expected_name(definition) {
@@ -79,6 +90,9 @@ pub(super) fn update(new: &Value, old: &Value) -> Vec<FieldError> {
     immutable("spec.group");
     immutable("spec.names.plural");
     if new["spec"] != old["spec"] {
+        if let Some(error) = too_many_versions(new) {
+            return vec![error];
+        }
         spec(&new["spec"], &mut errors);
     }
     stored_versions(new, &mut errors);

@@ -1,6 +1,6 @@
 //! Documents that were made, compressed. A change of the table of kinds makes those of groups that changed anew.
 
-use std::{collections::BTreeSet, fmt::Write as _, sync::Arc};
+use std::{collections::BTreeMap, fmt::Write as _, sync::Arc};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -12,8 +12,14 @@ use crate::kind::{Kind, Table};
 /// Documents that are kept.
 const KEPT: usize = 128;
 
-/// The documents of a server.
+/// Held by the one request that is at work.
+pub(crate) type Turn = Arc<tokio::sync::Mutex<()>>;
+
+/// The documents of a server. To ask for one may take long, and blocks.
 pub(crate) struct Cache {
+    /// Apart from that of v3, whose documents are made much sooner.
+    pub v2_turn: Turn,
+    pub v3_turn: Turn,
     definitions: Definitions,
     made: Mutex<Vec<(String, Document)>>,
     index: Mutex<Option<(Arc<Table>, Bytes)>>,
@@ -37,6 +43,8 @@ pub(crate) struct Document {
 impl Cache {
     pub fn new(definitions: Definitions) -> Self {
         Self {
+            v2_turn: Turn::default(),
+            v3_turn: Turn::default(),
             definitions,
             made: Mutex::default(),
             index: Mutex::default(),
@@ -53,13 +61,12 @@ impl Cache {
             return body.clone();
         }
         let mut paths = Map::new();
-        for kind in &table.kinds {
-            let path = path(kind);
-            if !paths.contains_key(&path) {
-                let hash = self.hash(table, kind.group, kind.version);
-                let url = format!("/openapi/v3/{path}?hash={hash}");
-                paths.insert(path, json!({"serverRelativeURL": url}));
-            }
+        let definitions = self.definitions.hash();
+        for ((group, version), kinds) in by_version(table) {
+            let path = path(group, version);
+            let hash = Self::hash(&definitions, &kinds);
+            let url = format!("/openapi/v3/{path}?hash={hash}");
+            paths.insert(path, json!({"serverRelativeURL": url}));
         }
         let body = Bytes::from(json!({"paths": paths}).to_string());
         *index = Some((Arc::clone(table), body.clone()));
@@ -75,7 +82,8 @@ impl Cache {
         title: (&str, &str),
     ) -> Option<Document> {
         let key = format!("{group}/{version}");
-        let hash = self.hash(table, group, version);
+        let kinds = by_version(table).remove(&(group, version))?;
+        let hash = Self::hash(&self.definitions.hash(), &kinds);
         let known = self
             .made
             .lock()
@@ -85,7 +93,7 @@ impl Cache {
         if known.is_some() {
             return known;
         }
-        let value = document::make(table, group, version, title, &self.definitions)?;
+        let value = document::make(&kinds, title, &document::by_name(&self.definitions.text()));
         let document = Document {
             hash,
             body: Packed::of_value(&value),
@@ -113,14 +121,11 @@ impl Cache {
         if protobuf { made.protobuf } else { made.json }
     }
 
-    /// What changes when a document does, found without making it.
-    fn hash(&self, table: &Table, group: &str, version: &str) -> String {
-        let mut text = self.definitions.hash();
+    /// What changes when a document does, found without making it. `definitions`: their hash.
+    fn hash(definitions: &str, kinds: &[&Kind]) -> String {
+        let mut text = definitions.to_owned();
         text.push_str(env!("CARGO_PKG_VERSION"));
-        for kind in &table.kinds {
-            if kind.group != group || kind.version != version {
-                continue;
-            }
+        for kind in kinds {
             let parts = kind.subresources.iter().map(|part| part.name);
             // Writing to a String does not fail.
             let _ = writeln!(
@@ -141,14 +146,12 @@ impl Cache {
 
 impl Whole {
     fn make(table: &Table, title: (&str, &str), definitions: &Definitions) -> Self {
-        let groups = table.kinds.iter().map(|kind| (kind.group, kind.version));
-        let groups = groups.collect::<BTreeSet<_>>();
+        let text = definitions.text();
+        let known = document::by_name(&text);
         let mut schemas = Map::new();
-        for (group, version) in groups {
-            let made = document::make(table, group, version, title, definitions);
-            if let Some(Value::Object(found)) =
-                made.map(|mut made| made["components"]["schemas"].take())
-            {
+        for kinds in by_version(table).into_values() {
+            let mut made = document::make(&kinds, title, &known);
+            if let Value::Object(found) = made["components"]["schemas"].take() {
                 schemas.extend(found);
             }
         }
@@ -164,10 +167,21 @@ impl Whole {
     }
 }
 
-fn path(kind: &Kind) -> String {
-    if kind.group.is_empty() {
-        format!("api/{}", kind.version)
+/// The kinds of each group and version.
+fn by_version(table: &Table) -> BTreeMap<(&str, &str), Vec<&Kind>> {
+    let mut all = BTreeMap::<_, Vec<&Kind>>::new();
+    for kind in &table.kinds {
+        all.entry((kind.group, kind.version))
+            .or_default()
+            .push(kind);
+    }
+    all
+}
+
+fn path(group: &str, version: &str) -> String {
+    if group.is_empty() {
+        format!("api/{version}")
     } else {
-        format!("apis/{}/{}", kind.group, kind.version)
+        format!("apis/{group}/{version}")
     }
 }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use serde_json::{Map, Value, json};
 
-use super::{Definitions, definition_name, paths, structural};
-use crate::kind::{Kind, Table};
+use super::{definition_name, paths, structural};
+use crate::kind::Kind;
 
 pub(super) const OBJECT_META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
 const LIST_META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ListMeta";
@@ -15,39 +15,27 @@ pub(super) fn reference(name: &str) -> String {
     format!("{REFERENCE}{name}")
 }
 
-/// Makes a document. `None`: there is no such group and version.
-pub(super) fn make(
-    table: &Table,
-    group: &str,
-    version: &str,
-    title: (&str, &str),
-    definitions: &Definitions,
-) -> Option<Value> {
-    let kinds = table
-        .kinds
-        .iter()
-        .filter(|kind| kind.group == group && kind.version == version)
-        .collect::<Vec<_>>();
-    if kinds.is_empty() {
-        return None;
-    }
-    let text = definitions.text();
-    let known = text
-        .lines()
+/// The schemas in the text of [`Definitions`](super::Definitions), by name.
+pub(super) fn by_name(text: &str) -> HashMap<&str, &str> {
+    text.lines()
         .filter_map(|line| line.split_once(' '))
-        .collect::<HashMap<_, _>>();
+        .collect()
+}
+
+/// Makes the document of the kinds of one group and version.
+pub(super) fn make(kinds: &[&Kind], title: (&str, &str), known: &HashMap<&str, &str>) -> Value {
     let mut schemas = BTreeMap::new();
     let mut paths = Map::new();
     for kind in kinds {
         let name = name(kind);
         let list = format!("{name}List");
-        let mut schema = object(kind, &name, &known);
+        let mut schema = object(kind, &name, known);
         schema["x-kubernetes-group-version-kind"] =
             json!([{"group": kind.group, "version": kind.version, "kind": kind.kind}]);
         schemas.insert(list.clone(), list_of(kind, &name));
         schemas.insert(name.clone(), schema);
         for name in paths::definitions(kind) {
-            add(&mut schemas, &name, &known);
+            add(&mut schemas, &name, known);
         }
         paths::add(&mut paths, kind, &name, &list);
     }
@@ -62,16 +50,16 @@ pub(super) fn make(
             break;
         }
         for name in wanted {
-            add(&mut schemas, &name, &known);
+            add(&mut schemas, &name, known);
         }
     }
-    Some(json!({
+    json!({
         "openapi": "3.0.0",
         "info": {"title": title.0, "version": title.1},
         "paths": paths,
         "components": {"schemas": schemas, "securitySchemes": {"BearerToken": {
             "type": "apiKey", "description": "Bearer Token authentication", "name": "authorization", "in": "header"}}},
-    }))
+    })
 }
 
 fn add(schemas: &mut BTreeMap<String, Value>, name: &str, known: &HashMap<&str, &str>) {
@@ -146,7 +134,7 @@ fn references(schema: &Value) -> Vec<String> {
 mod tests {
     use super::*;
     use crate::{
-        kind::{Registry, Subresource, SubresourceKind},
+        kind::{Subresource, SubresourceKind},
         openapi::Packed,
     };
 
@@ -166,7 +154,6 @@ mod tests {
             openapi: Some(Packed::of_value(&schema)),
             ..Kind::new("things.example.org", "v1", "Thing", "things", "thing")
         };
-        let table = Registry::new([custom]).table();
         let definitions = Packed::pack(
             format!(
                 "{OBJECT_META} {{\"properties\":{{\"at\":{{\"$ref\":\"{}\"}}}}}}\na.Time {{\"type\":\"string\"}}\n",
@@ -174,7 +161,7 @@ mod tests {
             )
             .as_bytes(),
         );
-        make(&table, "things.example.org", "v1", ("t", "1"), &definitions).expect("a document")
+        make(&[&custom], ("t", "1"), &by_name(&definitions.text()))
     }
 
     #[test]

@@ -11,29 +11,56 @@ use super::{
     handle::{JSON, TEXT, header_text},
     plain::nothing_there,
 };
-use crate::{openapi::cache::Document, request::query::Query};
+use crate::{
+    failure::Failure,
+    openapi::cache::{Document, Turn},
+    request::query::Query,
+};
 
 /// How clients ask for the message, and what it is called in the answer.
 const ASKED: &str = "application/com.github.proto-openapi.spec.v2";
 const MESSAGE: HeaderValue =
     HeaderValue::from_static("application/com.github.proto-openapi.spec.v2.v1.0+protobuf");
 
+/// Works off the runtime's workers, one request at a time: those that wait take no thread. The turn goes with the work,
+/// which outlasts a request that is given up.
+async fn in_turn<T: Send + 'static>(
+    server: &Arc<Server>,
+    turn: &Turn,
+    work: impl FnOnce(&Server) -> T + Send + 'static,
+) -> Result<T, Failure> {
+    let turn = Arc::clone(turn).lock_owned().await;
+    let server = Arc::clone(server);
+    let done = tokio::task::spawn_blocking(move || {
+        let made = work(&server);
+        drop(turn);
+        made
+    });
+    done.await
+        .map_err(|error| Failure::internal(error.to_string()))
+}
+
+fn title(server: &Server) -> (&str, &str) {
+    ("Evenkeel", server.version.git_version.as_str())
+}
+
 /// Which OpenAPI documents there are. The reference server sends this as plain text.
-pub(super) fn index(server: &Arc<Server>) -> Response<Body> {
-    let body = server.openapi.index(&server.registry.table());
+pub(super) async fn index(server: &Arc<Server>) -> Result<Response<Body>, Failure> {
+    let make = |server: &Server| server.openapi.index(&server.registry.table());
+    let body = in_turn(server, &server.openapi.v3_turn, make).await?;
     let mut response = Response::new(Body::whole(server, body));
     response.headers_mut().insert(header::CONTENT_TYPE, TEXT);
-    response
+    Ok(response)
 }
 
 /// An OpenAPI document. With the right hash in the query it may be kept for good; with a wrong one the client is sent
 /// to the right one.
-pub(super) fn document(
+pub(super) async fn document(
     server: &Arc<Server>,
     parts: &Parts,
     query: &Query,
     path: &str,
-) -> Response<Body> {
+) -> Result<Response<Body>, Failure> {
     let named = path
         .strip_prefix("/openapi/v3/")
         .map(|path| path.trim_end_matches('/'))
@@ -44,12 +71,18 @@ pub(super) fn document(
                 _ => None,
             },
         );
-    let title = ("Evenkeel", server.version.git_version.as_str());
-    let table = server.registry.table();
-    let found =
-        named.and_then(|(group, version)| server.openapi.document(&table, group, version, title));
-    let Some(document) = found else {
-        return nothing_there(server);
+    let Some((group, version)) = named else {
+        return Ok(nothing_there(server));
+    };
+    let (group, version) = (group.to_owned(), version.to_owned());
+    let make = move |server: &Server| {
+        let table = server.registry.table();
+        server
+            .openapi
+            .document(&table, &group, &version, title(server))
+    };
+    let Some(document) = in_turn(server, &server.openapi.v3_turn, make).await? else {
+        return Ok(nothing_there(server));
     };
     let asked = query.text("hash");
     if !asked.is_empty() && asked != document.hash {
@@ -58,7 +91,7 @@ pub(super) fn document(
         if let Ok(place) = HeaderValue::from_str(&format!("{path}?hash={}", document.hash)) {
             response.headers_mut().insert(header::LOCATION, place);
         }
-        return response;
+        return Ok(response);
     }
     let mut response = send(server, parts, &document, JSON);
     let keeping = if asked.is_empty() {
@@ -69,26 +102,27 @@ pub(super) fn document(
     response
         .headers_mut()
         .insert(header::CACHE_CONTROL, HeaderValue::from_static(keeping));
-    response
+    Ok(response)
 }
 
 /// The document in v2, as a message or as JSON.
-pub(super) fn whole(server: &Arc<Server>, parts: &Parts) -> Response<Body> {
+pub(super) async fn whole(server: &Arc<Server>, parts: &Parts) -> Result<Response<Body>, Failure> {
     let protobuf = header_text(&parts.headers, &header::ACCEPT)
         .split(',')
         .next()
         .is_some_and(|first| first.trim().starts_with(ASKED));
-    let title = ("Evenkeel", server.version.git_version.as_str());
-    let document = server
-        .openapi
-        .whole(&server.registry.table(), title, protobuf);
+    let make = move |server: &Server| {
+        let table = server.registry.table();
+        server.openapi.whole(&table, title(server), protobuf)
+    };
+    let document = in_turn(server, &server.openapi.v2_turn, make).await?;
     let content_type = if protobuf { MESSAGE } else { JSON };
     let mut response = send(server, parts, &document, content_type);
     response.headers_mut().insert(
         header::VARY,
         HeaderValue::from_static("Accept, Accept-Encoding"),
     );
-    response
+    Ok(response)
 }
 
 /// Sends a document, compressed if the client takes that, or nothing if it has it already.

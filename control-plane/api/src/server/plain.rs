@@ -86,10 +86,10 @@ where
             return Ok(response);
         }
         "/metrics" if read_only => return metrics(server),
-        "/openapi/v3" | "/openapi/v3/" if read_only => return Ok(openapi::index(server)),
-        "/openapi/v2" if read_only => return Ok(openapi::whole(server, parts)),
+        "/openapi/v3" | "/openapi/v3/" if read_only => return openapi::index(server).await,
+        "/openapi/v2" if read_only => return openapi::whole(server, parts).await,
         _ if path.starts_with("/openapi/v3/") && read_only => {
-            return Ok(openapi::document(server, parts, query, path));
+            return openapi::document(server, parts, query, path).await;
         }
         "/version" | "/metrics" => return Err(Failure::method_not_allowed()),
         _ => {}
