@@ -5,7 +5,7 @@ use http::StatusCode;
 use serde_json::{Value, json};
 
 /// A failure names no further causes once it has so many bytes of them.
-pub(crate) const MAX_TOLD: usize = 1 << 20;
+pub const MAX_TOLD: usize = 1 << 20;
 
 /// A request that failed. `body()` is the Status that goes out.
 #[derive(Clone, Debug, PartialEq)]

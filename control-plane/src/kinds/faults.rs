@@ -3,6 +3,7 @@
 
 use std::fmt;
 
+use evenkeel_api::failure::MAX_TOLD;
 use evenkeel_shared::{field::FieldError, syntax};
 use serde_json::Value;
 
@@ -58,26 +59,39 @@ pub fn each<'v>(of: &'v Value, at: Place<'_>, mut check: impl FnMut(&'v Value, P
 
 /// What was found to be wrong, in the words of the reference server.
 #[derive(Debug, Default)]
-pub struct Faults(Vec<FieldError>);
+pub struct Faults {
+    /// As many as a refusal names: some rules find a fault for every pair of elements, or name all others in each.
+    kept: Vec<FieldError>,
+    bytes: usize,
+    count: usize,
+}
 
 impl Faults {
-    /// All that was found.
+    fn push(&mut self, error: FieldError) {
+        self.count += 1;
+        if self.bytes < MAX_TOLD {
+            self.bytes += error.path.len() + error.message.len();
+            self.kept.push(error);
+        }
+    }
+
+    /// What was found.
     pub fn found(self) -> Vec<FieldError> {
-        self.0
+        self.kept
     }
 
     /// How many were found so far.
     pub fn count(&self) -> usize {
-        self.0.len()
+        self.count
     }
 
     pub fn required(&mut self, at: Place<'_>, why: &str) {
-        self.0.push(FieldError::required(at.to_string(), why));
+        self.push(FieldError::required(at.to_string(), why));
     }
 
     pub fn invalid(&mut self, at: Place<'_>, value: impl Into<Value>, why: &str) {
         let error = FieldError::invalid(at.to_string(), &value.into(), why);
-        self.0.push(error);
+        self.push(error);
     }
 
     /// An invalid value that is shown as this text and not as its JSON: the reference server prints types of its own.
@@ -87,7 +101,7 @@ impl Faults {
         if !why.is_empty() {
             error.message = format!("{}: {why}", error.message);
         }
-        self.0.push(error);
+        self.push(error);
     }
 
     /// An invalid label selector, in the order of its fields.
@@ -103,56 +117,56 @@ impl Faults {
     pub fn wrong(&mut self, at: Place<'_>, why: &str) {
         let mut error = FieldError::invalid(at.to_string(), &Value::Null, why);
         error.message = format!("Invalid value: {why}");
-        self.0.push(error);
+        self.push(error);
     }
 
     pub fn not_supported(&mut self, at: Place<'_>, value: impl Into<Value>, known: &[&str]) {
         let error = FieldError::not_supported(at.to_string(), &value.into(), known);
-        self.0.push(error);
+        self.push(error);
     }
 
     /// The same for a value that is not one of the known ones.
     pub fn not_supported_as(&mut self, at: Place<'_>, shown: &str, known: &[&str]) {
         let mut error = FieldError::not_supported(at.to_string(), &Value::Null, known);
         error.message = error.message.replacen("null", shown, 1);
-        self.0.push(error);
+        self.push(error);
     }
 
     pub fn forbidden(&mut self, at: Place<'_>, why: &str) {
-        self.0.push(FieldError::forbidden(at.to_string(), why));
+        self.push(FieldError::forbidden(at.to_string(), why));
     }
 
     pub fn duplicate(&mut self, at: Place<'_>, value: impl Into<Value>) {
         let error = FieldError::duplicate(at.to_string(), &value.into());
-        self.0.push(error);
+        self.push(error);
     }
 
     /// The same for a value of a type of the reference server's own.
     pub fn duplicate_as(&mut self, at: Place<'_>, shown: &str) {
         let mut error = FieldError::duplicate(at.to_string(), &Value::Null);
         error.message = format!("Duplicate value: {shown}");
-        self.0.push(error);
+        self.push(error);
     }
 
     pub fn not_found(&mut self, at: Place<'_>, value: impl Into<Value>) {
         let error = FieldError::not_found(at.to_string(), &value.into());
-        self.0.push(error);
+        self.push(error);
     }
 
     /// The same with what would have been found.
     pub fn not_found_as(&mut self, at: Place<'_>, value: impl Into<Value>, why: &str) {
         let mut error = FieldError::not_found(at.to_string(), &value.into());
         error.message = format!("{}: {why}", error.message);
-        self.0.push(error);
+        self.push(error);
     }
 
     pub fn too_long(&mut self, at: Place<'_>, most: usize) {
-        self.0.push(FieldError::too_long(at.to_string(), most));
+        self.push(FieldError::too_long(at.to_string(), most));
     }
 
     pub fn too_many(&mut self, at: Place<'_>, count: usize, most: usize) {
         let error = FieldError::too_many(at.to_string(), count, most);
-        self.0.push(error);
+        self.push(error);
     }
 }
 
@@ -332,5 +346,14 @@ mod tests {
         let found = texts(|faults| faults.selector(Place::Root("s"), &selector));
         assert_eq!(found.len(), 5, "{found:#?}");
         assert!(found[4].starts_with("s.matchExpressions[3].values[0]: Invalid value"));
+    }
+
+    #[test]
+    fn faults_beyond_what_is_told_take_no_memory() {
+        let (mut faults, why) = (Faults::default(), "x".repeat(MAX_TOLD / 4));
+        for _ in 0..100 {
+            faults.forbidden(Place::Root("spec"), &why);
+        }
+        assert_eq!((faults.count(), faults.found().len()), (100, 4));
     }
 }
