@@ -7,7 +7,7 @@ use std::{hint::black_box, sync::Arc};
 
 use bytes::Bytes;
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
-use evenkeel_api::{Server, kind::Kind, protobuf::Decoder, schema::Schemas};
+use evenkeel_api::Server;
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use serde_json::{Value, json};
@@ -221,71 +221,6 @@ fn reads(criterion: &mut Criterion) {
     }
 }
 
-/// A Deployment as charts have it: two containers with ports, environment, resources and probes.
-fn deployment(image: &str) -> Bytes {
-    let containers = ["app", "sidecar"].map(|name| {
-        json!({
-            "name": name, "image": image,
-            "ports": [{"containerPort": 8080, "name": "http"}, {"containerPort": 9090, "name": "metrics"}],
-            "env": (0..10).map(|n| json!({"name": format!("VARIABLE_{n}"), "value": "value"})).collect::<Vec<_>>(),
-            "resources": {"requests": {"cpu": "100m", "memory": "128Mi"}, "limits": {"memory": "256Mi"}},
-            "readinessProbe": {"httpGet": {"path": "/ready", "port": "http"}, "periodSeconds": 5},
-            "volumeMounts": [{"name": "config", "mountPath": "/etc/app"}],
-        })
-    });
-    let object = json!({
-        "apiVersion": "apps/v1", "kind": "Deployment",
-        "metadata": {"name": "d", "namespace": "a", "labels": {"app": "d"}, "annotations": {"note": "text"}},
-        "spec": {
-            "replicas": 3, "selector": {"matchLabels": {"app": "d"}},
-            "template": {
-                "metadata": {"labels": {"app": "d"}},
-                "spec": {"containers": containers, "volumes": [{"name": "config", "configMap": {"name": "c"}}]},
-            },
-        },
-    });
-    object.to_string().into()
-}
-
-/// Server-side apply of a Deployment through the whole handler, without the defaults that its kind has in a program.
-fn applies(criterion: &mut Criterion) {
-    const PATH: &str = "/apis/apps/v1/namespaces/a/deployments/d?fieldManager=m&force=true";
-    const APPLY: &str = "application/apply-patch+yaml";
-    let schemas = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../../tests/data/api-vectors/merge-schema.json.gz"
-    );
-    let schemas = Schemas::from_gzip(&std::fs::read(schemas).expect("the merge schemas"));
-    let runtime = Runtime::new().expect("a runtime");
-    let server = runtime.block_on(start());
-    server.registry().register([Kind {
-        builtin: true,
-        schema: schemas
-            .expect("merge schemas")
-            .kind("apps/v1", "Deployment"),
-        protobuf: Decoder::of("apps/v1", "Deployment"),
-        ..Kind::new("apps", "v1", "Deployment", "deployments", "deployment")
-    }]);
-    let images = ["image:1", "image:2"].map(deployment);
-    runtime.block_on(send(&server, "PATCH", PATH, APPLY, images[0].clone()));
-    criterion.bench_function("apply a Deployment, nothing new", |bencher| {
-        bencher
-            .to_async(&runtime)
-            .iter(|| send(&server, "PATCH", PATH, APPLY, images[0].clone()));
-    });
-    let mut round = 0;
-    criterion.bench_function("apply a Deployment, another image", |bencher| {
-        bencher.to_async(&runtime).iter_batched(
-            || {
-                round += 1;
-                images[round % 2].clone()
-            },
-            |body| send(&server, "PATCH", PATH, APPLY, body),
-            BatchSize::SmallInput,
-        );
-    });
-}
-
 fn fan_out(criterion: &mut Criterion) {
     const WATCHERS: usize = 1000;
     let runtime = Runtime::new().expect("a runtime");
@@ -332,5 +267,5 @@ fn fan_out(criterion: &mut Criterion) {
     group.finish();
 }
 
-criterion_group!(benches, writes, reads, applies, fan_out);
+criterion_group!(benches, writes, reads, fan_out);
 criterion_main!(benches);

@@ -1,5 +1,7 @@
 //! Reading and filling in JSON objects, whatever is really there.
 
+use evenkeel_shared::quantity::Quantity;
+use serde::Deserialize as _;
 use serde_json::{Map, Value};
 
 /// What is at a pointer; `null` when nothing is.
@@ -17,6 +19,13 @@ pub fn at<'a>(object: &'a Value, pointer: &str) -> &'a Value {
         _ => object.pointer(pointer),
     };
     found.unwrap_or(&Value::Null)
+}
+
+/// What is at the end of some fields, to be changed.
+pub fn within<'a>(object: &'a mut Value, fields: &[&str]) -> Option<&'a mut Value> {
+    fields
+        .iter()
+        .try_fold(object, |value, field| value.get_mut(field))
 }
 
 /// The text at a pointer; empty when there is none.
@@ -40,6 +49,11 @@ pub fn items<'a>(object: &'a Value, pointer: &str) -> &'a [Value] {
 /// A value as a text; empty when it is none.
 pub fn word(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
+}
+
+/// A value as a quantity, if it is one.
+pub fn quantity(value: &Value) -> Option<Quantity> {
+    Option::deserialize(value).ok()?
 }
 
 /// A value as a list; empty when it is none.
@@ -73,11 +87,10 @@ pub fn is_true(object: &Value, type_: &str) -> bool {
 
 /// Fills in a field that is absent or null.
 pub fn fill(object: &mut Value, field: &str, value: impl Into<Value>) {
-    if let Some(fields) = object.as_object_mut() {
-        let slot = fields.entry(field).or_insert(Value::Null);
-        if slot.is_null() {
-            *slot = value.into();
-        }
+    if let Some(fields) = object.as_object_mut()
+        && fields.get(field).is_none_or(Value::is_null)
+    {
+        fields.insert(field.into(), value.into());
     }
 }
 

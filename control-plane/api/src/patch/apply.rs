@@ -55,7 +55,7 @@ pub enum ApplyError {
 }
 
 /// Applies `config` to `live`. `version` knows the schemas of the kind's other versions, by `group/version`. The result has its managedFields; the caller validates and stores it, or finds it equal to
-/// `live` and does not. `default` fills in what the configuration leaves out.
+/// `live` and does not. `default` fills in what the configuration leaves out: it is called once, before the managedFields are there.
 pub fn apply(
     ty: &TypeRef,
     live: Option<&Value>,
@@ -114,25 +114,20 @@ pub fn apply(
     manager
         .api_version
         .clone_into(&mut state.owners.entries[own].api_version);
-    if !changed || is_same(&new, &state.live) {
-        if changed {
-            new = without_managed_fields(&state.live);
-        }
-        if manager.name() == KUBECTL {
-            sync_last_applied(&mut new, config);
-        }
-    } else {
-        if ty.is_builtin() {
-            drop_nulls(ty.ty(), &mut new);
-        }
-        if manager.name() == KUBECTL {
-            sync_last_applied(&mut new, config);
-        }
-        default(&mut new);
-        // Times alone are no change.
-        if !(is_same_set && is_same(&new, &state.live)) {
-            state.owners.touch(own, manager);
-        }
+    let differs = changed && !(differing.is_empty() && is_same(&new, &state.live));
+    if changed && !differs {
+        new = without_managed_fields(&state.live);
+    }
+    if differs && ty.is_builtin() {
+        drop_nulls(ty.ty(), &mut new);
+    }
+    if manager.name() == KUBECTL {
+        sync_last_applied(&mut new, config);
+    }
+    default(&mut new);
+    // Times alone are no change.
+    if differs && !(is_same_set && is_same(&new, &state.live)) {
+        state.owners.touch(own, manager);
     }
     state.owners.store(&mut new);
     Ok(new)

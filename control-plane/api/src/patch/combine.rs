@@ -50,7 +50,9 @@ fn merge_maps(
     let mut changed = false;
     for (name, config) in config {
         if let Some(live) = live.get_mut(name) {
-            changed |= merge(ty.child(map, name), live, config);
+            // Most texts are as they were, which is seen sooner without the schema.
+            let is_same = config.is_string() && live == config;
+            changed |= !is_same && merge(ty.child(map, name), live, config);
         } else {
             live.insert(name.clone(), config.clone());
             changed = true;

@@ -205,7 +205,7 @@ fn maps(ty: Ty<'_>, map: &MapType, old: Option<&Value>, new: Option<&Value>) -> 
     if old_fields.is_some() != new_fields.is_some() {
         let present = old_fields.or(new_fields);
         for (name, field) in map.fields.iter() {
-            if field.zero.is_some() && present.is_none_or(|fields| !fields.contains_key(name)) {
+            if field.zero.is_some() && present.is_none_or(|fields| !fields.contains_key(&**name)) {
                 one(name, None, None);
             }
         }

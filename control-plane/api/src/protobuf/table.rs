@@ -3,7 +3,7 @@
 
 use std::{collections::HashMap, sync::OnceLock};
 
-use crate::schema::by_name;
+use crate::schema::ByName;
 
 /// See the file's first lines for its form.
 static TEXT: &str = include_str!("messages.txt");
@@ -69,8 +69,8 @@ struct Message {
     name: &'static str,
     /// Sorted by number.
     fields: Vec<Field>,
-    /// Sorted by length, then by name, those of messages in place among them.
-    by_name: Vec<(&'static str, (MessageId, usize))>,
+    /// Those of messages in place among them.
+    by_name: ByName<&'static str, (MessageId, usize)>,
     /// See [`Table::always`].
     always: Vec<(&'static str, Option<Form>)>,
 }
@@ -104,7 +104,7 @@ impl Table {
 
     /// The same, and the message that has it: this one, or one in place.
     pub fn placed(&self, message: MessageId, name: &str) -> Option<(&Field, MessageId)> {
-        let (of, at) = *by_name(&self.messages[message.0].by_name, name)?;
+        let (of, at) = *self.messages[message.0].by_name.get(name)?;
         Some((self.messages[of.0].fields.get(at)?, of))
     }
 
@@ -150,15 +150,14 @@ impl Table {
                 Message {
                     name,
                     fields,
-                    by_name: Vec::new(),
+                    by_name: ByName::default(),
                     always: Vec::new(),
                 }
             })
             .collect();
         let mut table = Self { ids, messages };
         for place in 0..table.messages.len() {
-            let mut by_name = table.names(MessageId(place));
-            by_name.sort_unstable_by_key(|(name, _)| (name.len(), *name));
+            let by_name = ByName::<&str, _>::from_iter(table.names(MessageId(place)));
             let always = by_name.iter().filter_map(|(name, (of, at))| {
                 let field = &table.messages[of.0].fields[*at];
                 match field.count {

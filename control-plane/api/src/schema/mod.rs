@@ -5,12 +5,12 @@
 //! granular, lists are atomic.
 
 mod builtin;
+mod names;
 mod native;
 mod structural;
 pub(crate) mod unknown;
 
 use std::{
-    cmp::Ordering,
     fmt,
     sync::{Arc, OnceLock},
 };
@@ -18,15 +18,15 @@ use std::{
 use serde_json::Value;
 
 pub use builtin::{SchemaError, Schemas};
+pub(crate) use names::ByName;
 
 /// Place of a type in its arena.
 pub(crate) type TypeId = u32;
 
-/// The type of everything that no schema describes. The first four places are the same in every arena.
+/// The type of everything that no schema describes. The first three places are the same in every arena.
 pub(crate) const ANY: TypeId = 0;
 const ANY_MAP: TypeId = 1;
 const ANY_LIST: TypeId = 2;
-const ANY_SCALAR: TypeId = 3;
 
 /// A scalar as far as merging tells them apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,66 +56,7 @@ pub(crate) struct ListType {
 }
 
 /// The named fields of a map, in no order that means anything.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Fields(
-    /// Sorted by length, then by name: most names differ in length, and lengths are compared at once. A pod's spec has
-    /// forty fields, and every step of every write looks them up.
-    Vec<(Box<str>, Field)>,
-);
-
-impl Fields {
-    fn order(a: &str, b: &str) -> Ordering {
-        a.len().cmp(&b.len()).then_with(|| a.cmp(b))
-    }
-
-    fn place(&self, name: &str) -> Result<usize, usize> {
-        self.0
-            .binary_search_by(|(candidate, _)| Self::order(candidate, name))
-    }
-
-    pub(crate) fn get(&self, name: &str) -> Option<&Field> {
-        by_name(&self.0, name)
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &Field)> {
-        self.0.iter().map(|(name, field)| (&**name, field))
-    }
-
-    /// Adds a field, or replaces the one of that name.
-    fn insert(&mut self, name: &str, field: Field) {
-        match self.place(name) {
-            Ok(place) => self.0[place].1 = field,
-            Err(place) => self.0.insert(place, (name.into(), field)),
-        }
-    }
-}
-
-/// Looks a name up among some that are sorted by length, then by name. Few have the same length and first letter.
-pub(crate) fn by_name<'a, T>(sorted: &'a [(impl AsRef<str>, T)], name: &str) -> Option<&'a T> {
-    let order = |known: &str| (known.len(), known.bytes().next());
-    let from = sorted.partition_point(|(known, _)| order(known.as_ref()) < order(name));
-    let mut alike = sorted[from..]
-        .iter()
-        .take_while(|(known, _)| order(known.as_ref()) == order(name));
-    alike
-        .find(|(known, _)| known.as_ref() == name)
-        .map(|(_, found)| found)
-}
-
-impl<Name: Into<Box<str>>> FromIterator<(Name, Field)> for Fields {
-    fn from_iter<I: IntoIterator<Item = (Name, Field)>>(fields: I) -> Self {
-        let fields = fields.into_iter();
-        let mut fields = fields
-            .map(|(name, field)| (name.into(), field))
-            .collect::<Vec<(Box<str>, _)>>();
-        fields.sort_by(|(a, _), (b, _)| Self::order(a, b));
-        Self(fields)
-    }
-}
+pub(crate) type Fields = ByName<Box<str>, Field>;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MapType {
@@ -182,12 +123,7 @@ impl Arena {
             kind: ListKind::Atomic,
         };
         Self {
-            types: vec![
-                Type::Any,
-                Type::Map(map),
-                Type::List(list),
-                Type::Scalar(Scalar::Any),
-            ],
+            types: vec![Type::Any, Type::Map(map), Type::List(list)],
             builtin,
         }
     }
@@ -224,15 +160,17 @@ impl<'a> Ty<'a> {
 
     /// The form that this type gives `value`.
     pub(crate) fn form(self, value: &Value) -> Form<'a> {
-        match &self.arena.types[self.id as usize] {
+        let types = &self.arena.types;
+        let type_ = match (&types[self.id as usize], value) {
+            (Type::Any, Value::Array(_)) => &types[ANY_LIST as usize],
+            (Type::Any, Value::Object(_) | Value::Null) => &types[ANY_MAP as usize],
+            (type_, _) => type_,
+        };
+        match type_ {
             Type::Scalar(scalar) => Form::Scalar(*scalar),
             Type::Map(map) => Form::Map(map),
             Type::List(list) => Form::List(list),
-            Type::Any => match value {
-                Value::Array(_) => self.at(ANY_LIST).form(value),
-                Value::Object(_) | Value::Null => self.at(ANY_MAP).form(value),
-                _ => self.at(ANY_SCALAR).form(value),
-            },
+            Type::Any => Form::Scalar(Scalar::Any),
         }
     }
 

@@ -62,7 +62,7 @@ impl Reader {
             ("kind", text),
             ("metadata", self.metadata),
         ] {
-            map.fields.insert(name, Field::plain(id));
+            map.fields.insert(name.into(), Field::plain(id));
         }
     }
 

@@ -96,12 +96,13 @@ pub(crate) fn has_labels(object: &Value) -> bool {
     })
 }
 
-/// Applies a configuration to an object, or makes the object of it.
+/// Applies a configuration to an object, or makes the object of it. `default`: see [`patch::apply::apply`].
 pub(crate) fn applied(
     call: &Call,
     options: &WriteOptions,
     live: Option<&Value>,
     config: &Value,
+    default: &dyn Fn(&mut Value),
 ) -> Result<Value, Failure> {
     patch::apply::apply(
         &call.kind.merge_schema(),
@@ -109,7 +110,7 @@ pub(crate) fn applied(
         config,
         &manager(call, options),
         options.force,
-        &|object| write::fill_in_applied(object, &call.kind),
+        default,
         // The versions of built-in kinds have other fields for the same things.
         &|version| match &call.kind.conversion {
             Some(conversion) if !call.kind.builtin => conversion.merge_schema(version),

@@ -1,5 +1,7 @@
 //! Patch: dispatch by media type.
 
+use std::cell::Cell;
+
 use evenkeel_shared::field::FieldError;
 use http::StatusCode;
 use serde_json::{Value, json};
@@ -324,11 +326,9 @@ async fn apply(
                     ),
                 ));
             }
-            let mut object = managed::applied(call, options, None, &config)?;
-            let warnings = settle(call, options, &mut object, &[], &|mismatch, _| {
-                not_converted(call, &config, mismatch)
-            })?;
-            write::fill_in_applied(&mut object, &call.kind);
+            let Candidate {
+                object, warnings, ..
+            } = applied(call, options, None, &config)?;
             match create::insert(server, call, options, object, true).await {
                 Err(failure) if failure.reason == "AlreadyExists" => continue,
                 Err(failure) => return Err(failure.with_warnings(warnings)),
@@ -340,18 +340,7 @@ async fn apply(
                 }
             }
         }
-        let next = |old: &Value| {
-            let mut object = managed::applied(call, options, Some(old), &config)?;
-            let warnings = settle(call, options, &mut object, &[], &|mismatch, _| {
-                not_converted(call, &config, mismatch)
-            })?;
-            write::fill_in_applied(&mut object, &call.kind);
-            Ok(Candidate {
-                object,
-                tracked: true,
-                warnings,
-            })
-        };
+        let next = |old: &Value| applied(call, options, Some(old), &config);
         let changed =
             match sparse::change(server, call, options, part, Aside::default(), next).await {
                 Some(changed) => changed,
@@ -368,6 +357,26 @@ async fn apply(
         }
     }
     Err(call.modified(&call.name))
+}
+
+/// What a configuration makes of an object. As in every write, it is read as its kind first and gets its defaults then.
+fn applied(
+    call: &Call,
+    options: &WriteOptions,
+    live: Option<&Value>,
+    config: &Value,
+) -> Result<Candidate, Failure> {
+    let settled = Cell::new(Ok(Vec::new()));
+    let object = managed::applied(call, options, live, config, &|object| {
+        let refused = |mismatch: &_, _: &_| not_converted(call, config, mismatch);
+        let warnings = settle(call, options, object, &[], &refused);
+        settled.set(warnings.inspect(|_| write::fill_in_applied(object, &call.kind)));
+    })?;
+    Ok(Candidate {
+        object,
+        tracked: true,
+        warnings: settled.into_inner()?,
+    })
 }
 
 /// What is said of a key that the applied text has more than once.

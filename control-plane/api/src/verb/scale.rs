@@ -330,7 +330,8 @@ pub(crate) async fn apply(
     }
     meta::copy(&mut config, &scale, "resourceVersion");
     let answer = update::change(server, call, options, Part::Scale, Source::Put, |old| {
-        let mut object = managed::applied(call, options, Some(old), &config)
+        let default = |object: &mut Value| write::fill_in_applied(object, &call.kind);
+        let mut object = managed::applied(call, options, Some(old), &config, &default)
             .map_err(|failure| as_scaled(call, failure))?;
         meta::copy(&mut object, &config, "resourceVersion");
         forget_time(&mut object);

@@ -1,9 +1,8 @@
 //! Defaults of a pod's spec, as the reference server fills them in.
 
-use evenkeel_shared::quantity::Quantity;
 use serde_json::{Value, json};
 
-use crate::kinds::look::{child, each, fill, text};
+use crate::kinds::look::{child, each, fill, quantity, text, within, word};
 
 /// Fills in the template under `spec.template` of a workload.
 pub fn template(spec: &mut Value) {
@@ -62,7 +61,7 @@ fn pod_spec(spec: &mut Value) {
         ("serviceAccountName", "serviceAccount"),
         ("serviceAccount", "serviceAccountName"),
     ] {
-        if !text(spec, &format!("/{from}")).is_empty() {
+        if !word(&spec[from]).is_empty() {
             let name = spec[from].clone();
             fill(spec, to, name);
         }
@@ -83,7 +82,7 @@ fn container(container: &mut Value) {
         fill(port, "protocol", "TCP");
     }
     for variable in each(container, "env") {
-        if let Some(field) = variable.pointer_mut("/valueFrom/fieldRef") {
+        if let Some(field) = within(variable, &["valueFrom", "fieldRef"]) {
             fill(field, "apiVersion", "v1");
         }
     }
@@ -99,13 +98,13 @@ fn container(container: &mut Value) {
             }
         }
     }
-    for hook in ["/lifecycle/postStart", "/lifecycle/preStop"] {
-        if let Some(hook) = container.pointer_mut(hook) {
+    for hook in ["postStart", "preStop"] {
+        if let Some(hook) = within(container, &["lifecycle", hook]) {
             handler(hook);
         }
     }
-    for list in ["/resources/limits", "/resources/requests"] {
-        if let Some(amounts) = container.pointer_mut(list) {
+    for list in ["limits", "requests"] {
+        if let Some(amounts) = within(container, &["resources", list]) {
             canonical(amounts);
         }
     }
@@ -150,7 +149,7 @@ pub fn canonical(amounts: &mut Value) {
         .into_iter()
         .flat_map(|amounts| amounts.values_mut())
     {
-        if let Ok(quantity) = serde_json::from_value::<Quantity>(amount.clone()) {
+        if let Some(quantity) = quantity(amount) {
             *amount = quantity.to_string().into();
         }
     }
@@ -188,7 +187,7 @@ fn volume(volume: &mut Value) {
             }
         }
     }
-    if let Some(claim) = volume.pointer_mut("/ephemeral/volumeClaimTemplate/spec") {
+    if let Some(claim) = within(volume, &["ephemeral", "volumeClaimTemplate", "spec"]) {
         fill(claim, "volumeMode", "Filesystem");
     }
 }

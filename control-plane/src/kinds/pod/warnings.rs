@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use evenkeel_shared::{quantity::Quantity, syntax};
+use evenkeel_shared::syntax;
 use serde_json::Value;
 
 use crate::kinds::{
     address::unusual,
     faults::{Place, each},
-    look::{list, number, word},
+    look::{list, number, quantity, word},
     pod::paths,
     warnings::claimed,
 };
@@ -184,12 +184,12 @@ pub fn warnings(pod: &Value, at: Place<'_>) -> Vec<String> {
         let name = word(&container["name"]);
         let (context, seccomp) = (
             &container["securityContext"],
-            format!("{SECCOMP_CONTAINER}{name}"),
+            [SECCOMP_CONTAINER, name].concat(),
         );
         if context["seccompProfile"].is_null() && !annotations[&seccomp].is_null() {
             texts.push(profile(marks.key(&seccomp)));
         }
-        let armor = format!("{APP_ARMOR}{name}");
+        let armor = [APP_ARMOR, name].concat();
         if let Some(value) = annotations[&armor].as_str()
             && is_template
             && context["appArmorProfile"].is_null()
@@ -364,7 +364,7 @@ fn fractions(container: &Value, at: Place<'_>, texts: &mut Vec<String>) {
 
 /// Says that an amount of bytes is not whole.
 pub fn fraction(amount: &Value, at: Place<'_>) -> Option<String> {
-    let amount = serde_json::from_value::<Quantity>(amount.clone()).ok()?;
+    let amount = quantity(amount)?;
     (amount.milli_value() % 1000 != 0)
         .then(|| format!("{at}: fractional byte value \"{amount}\" is invalid, must be an integer"))
 }
@@ -374,17 +374,22 @@ fn hidden(variables: &Value, at: Place<'_>, texts: &mut Vec<String>) {
     let mut seen = BTreeSet::new();
     each(variables, at, |variable, at| {
         let (name, value) = (word(&variable["name"]), word(&variable["value"]));
+        if seen.insert(name) {
+            return;
+        }
         // A variable that builds on the one before it is meant.
         let before = format!("$({name})");
         let builds_on = value.contains(&before) && value != before;
-        let is_new = seen.insert(name);
-        if !is_new && (!builds_on || !variable["valueFrom"].is_null()) {
+        if !builds_on || !variable["valueFrom"].is_null() {
             texts.push(format!(
                 "{at}: hides previous definition of {name:?}, which may be dropped when using apply"
             ));
         }
     });
 }
+
+/// With so many earlier ports of its number a port is compared: every pair is a warning.
+const COMPARED_PORTS: usize = 8;
 
 /// A port of a container, and where it is.
 struct Port<'v> {
@@ -393,8 +398,25 @@ struct Port<'v> {
     at: String,
 }
 
+/// Whether no two ports have the same number or name and none has an address, as in nearly all pods.
+fn are_distinct(spec: &Value, at: Place<'_>) -> bool {
+    let (mut numbers, mut names, mut distinct) = (BTreeSet::new(), BTreeSet::new(), true);
+    every_container(spec, at, |container, _| {
+        distinct &= list(&container["ports"]).iter().all(|port| {
+            let name = word(&port["name"]);
+            numbers.insert(port["containerPort"].as_i64())
+                && (name.is_empty() || names.insert(name))
+                && port["hostIP"].is_null()
+        });
+    });
+    distinct
+}
+
 /// Ports that two containers, or one twice, have.
 fn ports(spec: &Value, at: Place<'_>, texts: &mut Vec<String>) {
+    if are_distinct(spec, at) {
+        return;
+    }
     let mut seen: BTreeMap<(i64, &str), Vec<Port<'_>>> = BTreeMap::new();
     every_container(spec, at, |container, at| {
         each(&container["ports"], at.field("ports"), |port, at| {
@@ -407,7 +429,7 @@ fn ports(spec: &Value, at: Place<'_>, texts: &mut Vec<String>) {
                 ));
             }
             let others = seen.entry(key).or_default();
-            for other in others.iter() {
+            for other in others.iter().take(COMPARED_PORTS) {
                 let relation = if other.on_host == on_host && other.address == address {
                     "duplicate"
                 } else if other.on_host == 0 || on_host == 0 {
@@ -450,4 +472,22 @@ fn ports(spec: &Value, at: Place<'_>, texts: &mut Vec<String>) {
             }
         });
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn many_equal_ports_do_not_make_a_warning_for_every_pair() {
+        let count = |ports| {
+            let ports = vec![json!({"containerPort": 80}); ports];
+            let pod = json!({"spec": {"containers": [{"ports": ports}]}});
+            warnings(&pod, Place::Root("")).len()
+        };
+        assert_eq!([1, 2, 3].map(count), [0, 1, 3]);
+        assert!(count(500) < 500 * COMPARED_PORTS);
+    }
 }

@@ -9,7 +9,7 @@ use super::windows;
 use crate::kinds::{
     faults::{Faults, Place, each},
     internal,
-    look::{list, word},
+    look::{list, quantity, word},
 };
 
 const NATIVE: [&str; 20] = [
@@ -70,10 +70,9 @@ fn is_native(name: &str) -> bool {
 
 /// Whether it is a device of somebody else.
 fn is_extended(name: &str) -> bool {
-    let for_quota = format!("requests.{name}");
     !is_native(name)
         && !name.starts_with("requests.")
-        && syntax::qualified_name(&for_quota).is_empty()
+        && syntax::qualified_name(&format!("requests.{name}")).is_empty()
 }
 
 /// Whether more of it may be promised than there is.
@@ -114,7 +113,7 @@ pub fn container_name(resource: &str, at: Place<'_>, faults: &mut Faults) {
 
 /// An amount of a resource is not negative, and whole where it is counted.
 pub fn amount(resource: &str, value: &Value, at: Place<'_>, faults: &mut Faults) {
-    let Ok(amount) = serde_json::from_value::<Quantity>(value.clone()) else {
+    let Some(amount) = quantity(value) else {
         return;
     };
     if amount.nanos() < 0 {
@@ -303,9 +302,8 @@ fn requirements(
         for (name, value) in amounts.as_object().into_iter().flatten() {
             check_name(name, at.key(name), faults);
             amount(name, value, at.key(name), faults);
-            let pages = serde_json::from_value::<Quantity>(value.clone());
-            if let Ok(pages) = pages
-                && is_huge_page(name)
+            if is_huge_page(name)
+                && let Some(pages) = quantity(value)
                 && !is_whole_pages(name, &pages)
             {
                 let why = format!("{pages} is not positive integer multiple of {name}");
@@ -315,7 +313,6 @@ fn requirements(
     }
     for (name, value) in requests.as_object().into_iter().flatten() {
         let limit = &limits[name.as_str()];
-        let quantity = |value: &Value| serde_json::from_value::<Quantity>(value.clone()).ok();
         let may_differ = may_be_overcommitted(name);
         if limit.is_null() && !may_differ {
             let why = "Limit must be set for non overcommitable resources";
