@@ -36,7 +36,7 @@ pub use assembly::{Access, prepare};
 pub type RequesterOf = Arc<dyn Fn(&str) -> Option<String> + Send + Sync>;
 
 /// Whose traffic a request is: agents' renewals keep the fleet alive, and probes keep this process so; neither waits for
-/// anything else.
+/// anything else. Nor does an agent that was restarted and reads its Cluster: it renews nothing before.
 pub fn lane(user: &UserInfo, attributes: &Attributes) -> Lane {
     if matches!(attributes.path.as_str(), "/healthz" | "/livez" | "/readyz") {
         return Lane::Heartbeats;
@@ -44,10 +44,10 @@ pub fn lane(user: &UserInfo, attributes: &Attributes) -> Lane {
     if !identity::is_agent(&user.name, &user.groups) {
         return Lane::Others;
     }
-    if attributes.group == "coordination.k8s.io" && attributes.resource == "leases" {
-        Lane::Heartbeats
-    } else {
-        Lane::Agents
+    match (attributes.group.as_str(), attributes.resource.as_str()) {
+        ("coordination.k8s.io", "leases") => Lane::Heartbeats,
+        ("cluster.karmada.io", "clusters") if attributes.verb == "get" => Lane::Heartbeats,
+        _ => Lane::Agents,
     }
 }
 
@@ -71,12 +71,18 @@ mod tests {
         };
         let leases = resource("coordination.k8s.io", "leases");
         let works = resource("work.karmada.io", "works");
+        let [read, write] = ["get", "patch"].map(|verb| Attributes {
+            verb: verb.into(),
+            ..resource("cluster.karmada.io", "clusters")
+        });
         let probe = Attributes {
             path: "/readyz".into(),
             ..Attributes::default()
         };
         for (user, attributes, expected) in [
             (&agent, &leases, Lane::Heartbeats),
+            (&agent, &read, Lane::Heartbeats),
+            (&agent, &write, Lane::Agents),
             (&agent, &works, Lane::Agents),
             (&admin, &leases, Lane::Others),
             (&admin, &works, Lane::Others),

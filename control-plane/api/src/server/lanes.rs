@@ -65,13 +65,13 @@ pub type LaneOf = Arc<dyn Fn(&UserInfo, &Attributes) -> Lane + Send + Sync>;
 /// The places of every lane.
 pub(super) struct Lanes {
     lanes: [Places; Lane::ALL.len()],
-    max_wait: Duration,
 }
 
 struct Places {
     handled: Semaphore,
     waiting: Semaphore,
     turns: Semaphore,
+    max_wait: Duration,
 }
 
 impl Lanes {
@@ -82,8 +82,11 @@ impl Lanes {
                 handled: Semaphore::new(limits.max_in_flight),
                 waiting: Semaphore::new(limits.max_waiting),
                 turns: Semaphore::new(lane.turns() * processors),
+                max_wait: match lane {
+                    Lane::Agents => limits.max_wait_of_agents,
+                    Lane::Heartbeats | Lane::Others => limits.max_wait,
+                },
             }),
-            max_wait: limits.max_wait,
         }
     }
 
@@ -103,7 +106,7 @@ impl Lanes {
         let permit = match places.handled.try_acquire() {
             Ok(permit) => Some(permit),
             Err(_) => match places.waiting.try_acquire() {
-                Ok(_waits) => timeout(self.max_wait, places.handled.acquire())
+                Ok(_waits) => timeout(places.max_wait, places.handled.acquire())
                     .await
                     .ok()
                     .and_then(Result::ok),
@@ -187,7 +190,6 @@ mod tests {
         let limits = Limits {
             max_in_flight,
             max_waiting,
-            max_wait: Duration::from_secs(5),
             ..Limits::default()
         };
         (
@@ -227,7 +229,27 @@ mod tests {
         let started = tokio::time::Instant::now();
         let second = lanes.enter(Lane::Others, &metrics).await;
         assert_eq!(second.err().unwrap().reason, "TooManyRequests");
-        assert_eq!(started.elapsed(), Duration::from_secs(5));
+        assert_eq!(started.elapsed(), Limits::default().max_wait);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn under_overload_the_work_that_is_done_is_still_waited_for() {
+        const PATIENCE: Duration = Duration::from_secs(15);
+        // What one takes among a thousand that share the processors. Ten places make 100 in a minute, and 300 come.
+        const WORK: Duration = Duration::from_secs(6);
+        let (lanes, metrics) = &lanes(10, 1000);
+        let requests = (0..300).map(async |count| {
+            tokio::time::sleep(Duration::from_millis(200) * count).await;
+            timeout(PATIENCE, async {
+                let _place = lanes.enter(Lane::Agents, metrics).await.ok()?;
+                tokio::time::sleep(WORK).await;
+                Some(())
+            })
+            .await
+            .expect("an answer")
+        });
+        let answers = futures::future::join_all(requests).await;
+        assert!(answers.iter().flatten().count() >= 100);
     }
 
     /// Somebody else's request takes steps, each when another task has done its part. While agents' requests were all ready

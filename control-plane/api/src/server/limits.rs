@@ -19,6 +19,9 @@ pub struct Limits {
     pub max_rate_per_identity: usize,
     /// How long a request waits at most before it is answered 429.
     pub max_wait: Duration,
+    /// The same for what agents send beside heartbeats. They give up after 15 s, and a place does not end the waiting: when
+    /// more comes than can be done, a long queue leaves only such work to do as nobody waits for any more.
+    pub max_wait_of_agents: Duration,
     /// Open watches; further ones are answered 429.
     pub max_watches: usize,
     /// The body of a request, in bytes; more is answered 413.
@@ -51,6 +54,7 @@ impl Default for Limits {
             max_in_flight_per_identity: 250,
             max_rate_per_identity: 500,
             max_wait: Duration::from_secs(10),
+            max_wait_of_agents: Duration::from_secs(2),
             max_watches: 200_000,
             max_body: 3 * 1024 * 1024,
             max_url: 8 * 1024,
