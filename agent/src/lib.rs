@@ -16,6 +16,6 @@ mod standing;
 mod transport;
 pub mod vitals;
 
-pub use run::{RunError, run};
+pub use run::{CONTROL_DEADLINE, RunError, run};
 // Simulated fleets go from server to server by the same rule.
 pub use transport::{Choice, Servers, Trouble};

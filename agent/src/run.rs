@@ -32,7 +32,8 @@ use crate::{
     vitals::Vitals,
 };
 
-const CONTROL_DEADLINE: Duration = Duration::from_secs(15);
+/// For an answer of the control plane.
+pub const CONTROL_DEADLINE: Duration = Duration::from_secs(15);
 const MEMBER_DEADLINE: Duration = Duration::from_secs(30);
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 const RETRY_MOST: Duration = Duration::from_secs(30);

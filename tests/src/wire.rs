@@ -12,9 +12,13 @@ use serde::Serialize;
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+use tokio_util::task::AbortOnDropHandle;
 
 /// As agents do: a connection that is silent for so long is pinged, and ends when that has no answer for as long.
 const PING: Duration = Duration::from_secs(10);
+/// Flow-control windows, in bytes: one that holds a server back soon, and that of a stream of Kubernetes' own client.
+const NARROW: u32 = 64 << 10;
+const WIDE: u32 = 4 << 20;
 
 /// Why a request has no answer.
 #[derive(Debug, thiserror::Error)]
@@ -73,24 +77,27 @@ pub struct Connection {
     authority: String,
     bearer: Option<String>,
     deadline: Duration,
-    driver: tokio::task::JoinHandle<()>,
-}
-
-impl Drop for Connection {
-    fn drop(&mut self) {
-        self.driver.abort();
-    }
+    driver: Arc<AbortOnDropHandle<()>>,
 }
 
 impl Endpoint {
     /// Connects; HTTP/2 when both sides offer it.
     pub async fn connect(&self) -> Result<Connection, WireError> {
-        tokio::time::timeout(self.deadline, self.dial())
+        self.connect_with(NARROW).await
+    }
+
+    /// The same for whom much is sent to.
+    pub async fn connect_wide(&self) -> Result<Connection, WireError> {
+        self.connect_with(WIDE).await
+    }
+
+    async fn connect_with(&self, window: u32) -> Result<Connection, WireError> {
+        tokio::time::timeout(self.deadline, self.dial(window))
             .await
             .map_err(|_| WireError::Deadline(self.deadline))?
     }
 
-    async fn dial(&self) -> Result<Connection, WireError> {
+    async fn dial(&self, window: u32) -> Result<Connection, WireError> {
         let stream = TcpStream::connect(self.address).await?;
         stream.set_nodelay(true)?;
         let name = ServerName::IpAddress(self.address.ip().into());
@@ -100,14 +107,14 @@ impl Endpoint {
         let two = stream.get_ref().1.alpn_protocol() == Some(b"h2");
         let io = TokioIo::new(stream);
         let (sender, driver) = if two {
-            // Windows and buffers as small as the traffic: a fleet's worth of these lives in one process.
+            // Buffers as small as the traffic: a fleet's worth of these lives in one process.
             let (sender, connection) = http2::Builder::new(TokioExecutor::new())
                 .timer(TokioTimer::new())
                 .keep_alive_interval(PING)
                 .keep_alive_timeout(PING)
                 .keep_alive_while_idle(true)
-                .initial_stream_window_size(64 * 1024)
-                .initial_connection_window_size(64 * 1024)
+                .initial_stream_window_size(window)
+                .initial_connection_window_size(window)
                 .max_send_buf_size(16 * 1024)
                 .header_table_size(0)
                 .max_header_list_size(16 * 1024)
@@ -129,7 +136,7 @@ impl Endpoint {
             authority: self.address.to_string(),
             bearer: self.bearer.clone(),
             deadline: self.deadline,
-            driver,
+            driver: Arc::new(AbortOnDropHandle::new(driver)),
         })
     }
 
@@ -157,6 +164,21 @@ fn encode(body: &impl Serialize) -> Bytes {
 }
 
 impl Connection {
+    /// The same connection once more, for requests beside those of this one and with a deadline of their own. `None`: it is
+    /// not HTTP/2.
+    pub fn share(&self, deadline: Duration) -> Option<Self> {
+        let Sender::Two(sender) = &self.sender else {
+            return None;
+        };
+        Some(Self {
+            sender: Sender::Two(sender.clone()),
+            authority: self.authority.clone(),
+            bearer: self.bearer.clone(),
+            deadline,
+            driver: Arc::clone(&self.driver),
+        })
+    }
+
     pub async fn get(&mut self, path: &str) -> Result<Answer, WireError> {
         self.send(Method::GET, path, "", Bytes::new()).await
     }

@@ -17,12 +17,27 @@ struct ByReady {
     ready: ReadyLabel,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ByTransition {
+    from: ReadyLabel,
+    ready: ReadyLabel,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelValue)]
 enum ReadyLabel {
     None,
     True,
     False,
     Unknown,
+}
+
+impl ByTransition {
+    fn of(from: Ready, to: Ready) -> Self {
+        Self {
+            from: from.into(),
+            ready: to.into(),
+        }
+    }
 }
 
 impl From<Ready> for ReadyLabel {
@@ -57,7 +72,7 @@ pub enum WriteResult {
 pub struct Metrics {
     clusters: Family<ByReady, Gauge>,
     silence: Seconds,
-    transitions: Family<ByReady, Counter>,
+    transitions: Family<ByTransition, Counter>,
     lateness: Seconds,
     lateness_total: Counter<f64, AtomicU64>,
     passes: Pass,
@@ -77,6 +92,9 @@ impl Default for Pass {
 impl Metrics {
     /// Registers them.
     pub fn register(&self, registry: &mut Registry) {
+        // The one that alerts are set on is there from the start: a series that begins at 1 shows no increase.
+        let silenced = ByTransition::of(Ready::True, Ready::Unknown);
+        self.transitions.get_or_create(&silenced).inc_by(0);
         registry.register(
             "evenkeel_clusters",
             "Clusters by the status of their Ready condition",
@@ -90,7 +108,7 @@ impl Metrics {
         );
         registry.register(
             "evenkeel_cluster_ready_transitions",
-            "Changes of Ready conditions, by what they turned into",
+            "Changes of Ready conditions, by what they were and what they turned into",
             self.transitions.clone(),
         );
         registry.register_with_unit(
@@ -138,9 +156,10 @@ impl Metrics {
         self.passes.0.observe(took.as_secs_f64());
     }
 
-    pub(super) fn transition(&self, to: Ready) {
-        let ready = to.into();
-        self.transitions.get_or_create(&ByReady { ready }).inc();
+    pub(super) fn transition(&self, from: Ready, to: Ready) {
+        self.transitions
+            .get_or_create(&ByTransition::of(from, to))
+            .inc();
     }
 
     pub(super) fn written(&self, result: WriteResult) {

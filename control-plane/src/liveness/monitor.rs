@@ -240,8 +240,8 @@ impl Memory {
             };
             let heard = self.kept.get(name.as_ref()).copied();
             self.ledger.observe(&name, summary.standing(), now, heard);
-            if let Some(told) = self.notice(&name, &summary).filter(|_| tell) {
-                monitor.metrics.transition(summary.readiness());
+            if let Some((before, told)) = self.notice(&name, &summary).filter(|_| tell) {
+                monitor.metrics.transition(before, summary.readiness());
                 if self.told.len() < WAITING_EVENTS {
                     self.told.push_back(told);
                 }
@@ -249,8 +249,8 @@ impl Memory {
         }
     }
 
-    /// Remembers how a cluster stands; what there is to tell when its readiness changed.
-    fn notice(&mut self, name: &Arc<str>, summary: &Summary) -> Option<Told> {
+    /// Remembers how a cluster stands; when its readiness changed, what it was and what there is to tell.
+    fn notice(&mut self, name: &Arc<str>, summary: &Summary) -> Option<(Ready, Told)> {
         let now = (Arc::clone(&summary.uid), summary.ready.clone());
         let before = self.seen.insert(Arc::clone(name), now);
         let before = before
@@ -260,7 +260,10 @@ impl Memory {
         let to = summary.ready.as_ref()?;
         (before != summary.readiness()).then(|| {
             let heard = self.ledger.heard(name);
-            Told::readiness(name, &summary.uid, before, to, heard)
+            (
+                before,
+                Told::readiness(name, &summary.uid, before, to, heard),
+            )
         })
     }
 

@@ -3,7 +3,8 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use evenkeel_agent::Trouble;
+use evenkeel_agent::{CONTROL_DEADLINE, Trouble};
+use futures::future::{Fuse, FusedFuture as _, FutureExt as _};
 use http::{Method, StatusCode};
 use http_body_util::BodyExt;
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,7 @@ use tokio::{sync::watch, time::Instant};
 use super::{objects, way::Way};
 use crate::{
     clock,
-    wire::{Connection, WireError},
+    wire::{Answer, Connection, WireError},
 };
 
 /// What a fleet does.
@@ -71,7 +72,7 @@ impl Seen {
     }
 }
 
-/// Before a renewal that was refused is tried again where it was, in seconds.
+/// Before a renewal that was refused is tried again where it was, in seconds; before a registration is, in intervals.
 const AGAIN: std::ops::Range<f64> = 0.5..2.0;
 
 /// Lives until the stage is over. `phase` is when in each interval this one sends.
@@ -169,7 +170,13 @@ impl Heart {
         let status = format!("{}/{name}/status", objects::CLUSTERS);
         let lease = format!("{}/{name}", objects::LEASES);
         if self.seen.registered == 0 {
-            register(connection, name, self.index).await?;
+            while let Err(error) = register(&mut patient(connection), name, self.index).await {
+                if !matches!(error, WireError::Deadline(_) | WireError::Refused(_)) {
+                    return Err(error);
+                }
+                self.fault(&format!("register: {error}"));
+                tokio::time::sleep(self.fleet.interval.mul_f64(rand::random_range(AGAIN))).await;
+            }
             self.seen.registered = 1;
             // A status that comes late is no reason not to renew the lease.
             let body = objects::status(self.since, 0);
@@ -215,8 +222,20 @@ impl Heart {
         lease: &str,
         status: &str,
     ) -> Result<(), WireError> {
+        // No renewal waits for a status.
+        let mut writing = pin!(Fuse::terminated());
         loop {
-            tokio::time::sleep_until(self.next).await;
+            tokio::select! {
+                () = tokio::time::sleep_until(self.next) => {}
+                (start, answer) = &mut writing => {
+                    let told = self.note("status", start, answer)?;
+                    self.has_reported |= matches!(told, Told::Done(_));
+                    if let Told::Done(Some(took)) = told {
+                        self.seen.statuses.push(took);
+                    }
+                    continue;
+                }
+            }
             let renewal = objects::renewal(clock::now());
             match self.ask(connection, "renewal", lease, &renewal).await? {
                 Told::Refused(StatusCode::SERVICE_UNAVAILABLE) | Told::Late => return Ok(()),
@@ -230,13 +249,12 @@ impl Heart {
             // After a pause beyond an interval, go on from now: agents do not catch up.
             self.next = (self.next + self.fleet.interval).max(Instant::now());
             self.round += 1;
-            if self.fleet.profile == Profile::Busy || !self.has_reported {
+            if (self.fleet.profile == Profile::Busy || !self.has_reported)
+                && writing.is_terminated()
+            {
                 let body = objects::status(self.since, self.round);
-                let told = self.ask(connection, "status", status, &body).await?;
-                self.has_reported |= matches!(told, Told::Done(_));
-                if let Told::Done(Some(took)) = told {
-                    self.seen.statuses.push(took);
-                }
+                let (start, mut connection) = (self.start(), patient(connection));
+                writing.set(async move { (start, connection.patch(status, &body).await) }.fuse());
             }
         }
     }
@@ -256,16 +274,30 @@ impl Heart {
         path: &str,
         body: &(impl Serialize + Sync),
     ) -> Result<Told, WireError> {
-        let counts = *self.fleet.stage.borrow() == Stage::Measure;
-        let start = Instant::now();
-        match connection.patch(path, body).await {
+        let start = self.start();
+        let answer = connection.patch(path, body).await;
+        self.note(what, start, answer)
+    }
+
+    /// Now, if what is sent now counts.
+    fn start(&self) -> Option<Instant> {
+        (*self.fleet.stage.borrow() == Stage::Measure).then(Instant::now)
+    }
+
+    fn note(
+        &mut self,
+        what: &str,
+        start: Option<Instant>,
+        answer: Result<Answer, WireError>,
+    ) -> Result<Told, WireError> {
+        match answer {
             Err(late @ WireError::Deadline(_)) => {
                 self.fault(&format!("{what}: {late}"));
                 Ok(Told::Late)
             }
             Err(error) => Err(error),
             Ok(answer) if answer.code.is_success() => {
-                Ok(Told::Done(counts.then(|| start.elapsed())))
+                Ok(Told::Done(start.map(|start| start.elapsed())))
             }
             Ok(answer) => {
                 let (code, text) = (answer.code, answer.text());
@@ -284,12 +316,22 @@ enum Told {
     Late,
 }
 
+/// The connection for what is no renewal.
+fn patient(connection: &Connection) -> Connection {
+    connection
+        .share(CONTROL_DEADLINE)
+        .expect("agents offer HTTP/2 alone")
+}
+
 async fn register(connection: &mut Connection, name: &str, index: usize) -> Result<(), WireError> {
     for (path, body) in [
         (objects::CLUSTERS, objects::cluster(name, index)),
         (objects::LEASES, objects::lease(name, clock::now())),
     ] {
         let answer = connection.post(path, &body).await?;
+        if answer.code == StatusCode::TOO_MANY_REQUESTS {
+            return Err(WireError::Refused(answer.code));
+        }
         // A connection may have broken behind a create that was made.
         if !answer.code.is_success() && answer.code != StatusCode::CONFLICT {
             return Err(refused("register", &answer));
@@ -298,7 +340,7 @@ async fn register(connection: &mut Connection, name: &str, index: usize) -> Resu
     Ok(())
 }
 
-fn refused(what: &str, answer: &crate::wire::Answer) -> WireError {
+fn refused(what: &str, answer: &Answer) -> WireError {
     std::io::Error::other(format!("{what}: {}: {}", answer.code, answer.text())).into()
 }
 

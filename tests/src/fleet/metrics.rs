@@ -2,6 +2,9 @@
 
 /// Times that the store forced data to disk.
 pub const FSYNCS: &str = "evenkeel_store_fsyncs_total";
+/// Times that a cluster which was Ready was judged Unknown.
+pub const SILENCED: &str =
+    r#"evenkeel_cluster_ready_transitions_total{from="True",ready="Unknown"}"#;
 
 /// The sum over all series of a metric; `None` when it is not there.
 pub fn sum(text: &str, name: &str) -> Option<f64> {

@@ -22,6 +22,8 @@ pub struct Ground {
     // Control planes end before their store does.
     pub replicas: Vec<ControlPlane>,
     etcd: Option<Etcd>,
+    /// What control planes that were killed had counted of [`silenced`](Self::silenced).
+    silenced: f64,
 }
 
 /// Read from the start of a span on.
@@ -49,6 +51,7 @@ impl Ground {
             return Some(Self {
                 replicas: vec![one],
                 etcd: None,
+                silenced: 0.0,
             });
         }
         let ensemble = Ensemble::start(Timings::DEFAULT).await?;
@@ -56,6 +59,7 @@ impl Ground {
         Some(Self {
             replicas: ensemble.replicas,
             etcd: Some(ensemble.etcd),
+            silenced: 0.0,
         })
     }
 
@@ -107,6 +111,7 @@ impl Ground {
             Err("none does")
         });
         let leader = leader.await;
+        self.silenced += self.replicas[leader].metric(metrics::SILENCED).await;
         if self.replicas.len() > 1 {
             // It stays away for the time that its agents have to find the others, whose processors its start would take.
             self.replicas[leader].kill();
@@ -117,8 +122,17 @@ impl Ground {
         begun.elapsed()
     }
 
-    /// How many clusters are not Ready, or were not at some time since.
-    pub async fn unknown(&self, since: jiff::Timestamp) -> usize {
+    /// How often a cluster that was Ready was judged Unknown. The monitor counts: a busy agent's next status leaves no trace of it.
+    pub async fn silenced(&self) -> f64 {
+        let mut all = self.silenced;
+        for replica in &self.replicas {
+            all += replica.metric(metrics::SILENCED).await;
+        }
+        all
+    }
+
+    /// How many clusters are not Ready.
+    pub async fn not_ready(&self) -> usize {
         let endpoint = self.replicas[0].admin_endpoint();
         let mut connection = endpoint
             .connect()
@@ -133,9 +147,7 @@ impl Ground {
                 .and_then(|answer| answer.json())
                 .unwrap_or_else(|error| panic!("list clusters: {error}"));
             let clusters = list["items"].as_array().into_iter().flatten();
-            count += clusters
-                .filter(|cluster| !stayed_ready(cluster, since))
-                .count();
+            count += clusters.filter(|cluster| !is_ready(cluster)).count();
             match list["metadata"]["continue"].as_str() {
                 None | Some("") => return count,
                 Some(token) => page = format!("&continue={token}"),
@@ -144,14 +156,10 @@ impl Ground {
     }
 }
 
-fn stayed_ready(cluster: &Value, since: jiff::Timestamp) -> bool {
+fn is_ready(cluster: &Value) -> bool {
     let conditions = cluster["status"]["conditions"].as_array();
-    conditions.into_iter().flatten().any(|condition| {
-        condition["type"] == "Ready"
-            && condition["status"] == "True"
-            && condition["lastTransitionTime"]
-                .as_str()
-                .and_then(|time| time.parse::<jiff::Timestamp>().ok())
-                .is_some_and(|time| time < since)
-    })
+    conditions
+        .into_iter()
+        .flatten()
+        .any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
 }

@@ -7,10 +7,7 @@ mod report;
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use clap::{Parser, Subcommand};
-use evenkeel_tests::{
-    clock,
-    fleet::agent::{Profile, Stage},
-};
+use evenkeel_tests::fleet::agent::{Profile, Stage};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use self::{
@@ -127,7 +124,6 @@ async fn run(flags: &Flags) -> Option<Report> {
     });
     sleep_until(start + flags.ramp + flags.interval * 2).await;
 
-    let measured = clock::now();
     let meter = ground.meter().await;
     generator.turn(Stage::Measure);
     sleep(flags.duration).await;
@@ -141,13 +137,14 @@ async fn run(flags: &Flags) -> Option<Report> {
     } else {
         None
     };
-    let judged_unknown = ground.unknown(measured).await;
+    let judged_unknown = ground.silenced().await;
     let seen = generator.end();
     let mut report = Report::new(agents, flags.profile, flags.interval, flags.duration, seen);
     report.control_planes = cost.control_planes;
     report.etcd = cost.etcd;
     report.writes_per_second = cost.writes_per_second;
     report.generator = own;
+    report.not_ready = ground.not_ready().await;
     report.judged_unknown = judged_unknown;
     report.restarted_seconds = back.map(|back| back.as_secs_f64());
     report.judge(flags.p99);

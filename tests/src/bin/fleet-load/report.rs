@@ -37,8 +37,10 @@ pub struct Report {
     reconnects: usize,
     /// From the loss of that one to the next renewal that was taken.
     away: Summary,
-    /// Clusters that are not Ready, or were not at some time since it counted.
-    pub judged_unknown: usize,
+    /// Times that a cluster which was Ready was judged Unknown, the ramp included.
+    pub judged_unknown: f64,
+    /// At the end, also because their first status was never taken.
+    pub not_ready: usize,
     pub missed: Vec<String>,
 }
 
@@ -98,8 +100,12 @@ impl Report {
             format!("an agent was not heard for {:.1} s", self.away.max / 1e3),
         );
         bar(
-            self.judged_unknown > 0,
+            self.judged_unknown > 0.0,
             format!("{} clusters were judged Unknown", self.judged_unknown),
+        );
+        bar(
+            self.not_ready > 0,
+            format!("{} clusters are not Ready", self.not_ready),
         );
         let allowed = (BASE_BYTES + AGENT_BYTES * self.agents as f64) / 1e6;
         for cost in &self.control_planes {
