@@ -3,6 +3,7 @@
 //! - [`member`]: simulated member clusters
 //! - [`harness`]: starts control planes, agents, members and kubectl for end-to-end tests, and cleans up
 //! - [`fleet`]: thousands of agents' wire behaviour from one process, and other load
+//! - [`bars`]: how a load run ends
 //! - [`history`]: whether what concurrent clients saw of one object can be explained by an order
 //! - [`fuzz`]: what must hold of every parser that faces the network
 //! - [`cloud`]: a cloud that hosted clusters can live in, for tests and the demo
@@ -11,6 +12,7 @@
 //! - [`authority`], [`kubeconfig`]: certificates and files for both
 
 pub mod authority;
+pub mod bars;
 pub mod clock;
 pub mod cloud;
 pub mod fleet;

@@ -7,6 +7,7 @@ mod scale;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
+use evenkeel_tests::bars::{Failed, Missed, conclude, hold};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -28,33 +29,11 @@ enum What {
     Scale(scale::Flags),
 }
 
-/// Bars that were missed, one line each.
-type Missed = Vec<String>;
-type Failed = Box<dyn std::error::Error + Send + Sync>;
-
 #[tokio::main]
 async fn main() -> ExitCode {
     let outcome = match Flags::parse().what {
         What::Delivery(flags) => delivery::run(&flags).await,
         What::Scale(flags) => scale::run(&flags).await,
     };
-    match outcome {
-        Ok(missed) => {
-            for missed in &missed {
-                println!("  MISSED: {missed}");
-            }
-            ExitCode::from(u8::from(!missed.is_empty()))
-        }
-        Err(error) => {
-            eprintln!("place-load: {error}");
-            ExitCode::FAILURE
-        }
-    }
-}
-
-/// Notes a bar that was missed, in milliseconds.
-fn hold(missed: &mut Missed, what: &str, measured: f64, bar: f64) {
-    if measured > bar {
-        missed.push(format!("{what}: {measured:.0} ms, the bar {bar:.0} ms"));
-    }
+    conclude("place-load", outcome)
 }

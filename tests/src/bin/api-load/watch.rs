@@ -1,7 +1,7 @@
 //! Delivery of events: how late many watchers of one kind hear of many writes, and what a watcher costs.
 
 use std::{
-    process::ExitCode,
+    iter::once,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -9,25 +9,20 @@ use std::{
     time::Duration,
 };
 
-use clap::Parser;
 use evenkeel_tests::{
+    bars::{Failed, Missed, hold},
     fleet::gauge::Gauge,
-    harness::{ControlPlane, Timings, eventually},
+    harness::{ControlPlane, eventually},
     wire::Connection,
 };
 use http::{Method, StatusCode};
 use http_body_util::BodyExt as _;
+use memchr::{memchr, memmem::Finder, memrchr};
 use serde_json::json;
 use tokio::{task::JoinSet, time::Instant};
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-/// Watches ConfigMaps from many clients while others write them, on a control plane that it starts itself. Clients and
-/// control plane share this machine.
-#[derive(Clone, Parser)]
-#[command(version, about)]
-struct Flags {
+#[derive(clap::Args)]
+pub struct Flags {
     /// Watchers.
     #[arg(long, default_value_t = 1000)]
     watchers: usize,
@@ -41,7 +36,7 @@ struct Flags {
     #[arg(long, default_value_t = 1000)]
     rate: u32,
     /// Writers at a time.
-    #[arg(long, default_value_t = 16)]
+    #[arg(long, default_value_t = 64)]
     writers: u32,
     /// How long.
     #[arg(long, default_value = "20s", value_parser = humantime::parse_duration)]
@@ -54,7 +49,12 @@ struct Flags {
     bar: Duration,
 }
 
-type Failed = Box<dyn std::error::Error + Send + Sync>;
+impl Flags {
+    /// In each namespace.
+    fn objects(&self) -> usize {
+        (self.writers as usize).div_ceil(self.namespaces)
+    }
+}
 
 /// The latencies that are told apart: steps of 100 µs up to ten seconds, and everything above.
 const STEP: Duration = Duration::from_micros(100);
@@ -67,6 +67,7 @@ const PATIENCE: Duration = Duration::from_mins(2);
 /// What all watchers heard.
 struct Heard {
     origin: Instant,
+    sent: Finder<'static>,
     steps: Vec<AtomicU64>,
     count: AtomicU64,
 }
@@ -75,6 +76,7 @@ impl Heard {
     fn new() -> Self {
         Self {
             origin: Instant::now(),
+            sent: Finder::new(SENT),
             steps: (0..=STEPS).map(|_| AtomicU64::new(0)).collect(),
             count: AtomicU64::new(0),
         }
@@ -82,26 +84,27 @@ impl Heard {
 
     /// Notes the events of a piece of a watch. `rest`: what of an earlier piece is not looked at yet.
     fn note(&self, rest: &mut Vec<u8>, piece: &[u8]) {
-        rest.extend_from_slice(piece);
-        let Some(end) = rest.iter().rposition(|byte| *byte == b'\n') else {
+        let (Some(first), Some(last)) = (memchr(b'\n', piece), memrchr(b'\n', piece)) else {
+            rest.extend_from_slice(piece);
             return;
         };
-        let now = self.origin.elapsed();
-        for line in rest[..end].split(|byte| *byte == b'\n') {
-            let place = line.windows(SENT.len()).position(|window| window == SENT);
-            let Some(place) = place else {
-                continue;
-            };
-            let digits = line[place + SENT.len()..]
-                .iter()
-                .take_while(|byte| byte.is_ascii_digit());
-            let sent = digits.fold(0, |number, digit| number * 10 + u64::from(digit - b'0'));
-            let late = now.saturating_sub(Duration::from_micros(sent));
-            let step = (late.as_nanos() / STEP.as_nanos()) as usize;
-            self.steps[step.min(STEPS)].fetch_add(1, Ordering::Relaxed);
-            self.count.fetch_add(1, Ordering::Relaxed);
+        rest.extend_from_slice(&piece[..first]);
+        let (now, mut count) = (self.origin.elapsed(), 0);
+        for lines in [&rest[..], &piece[first..last]] {
+            for place in self.sent.find_iter(lines) {
+                let digits = lines[place + SENT.len()..]
+                    .iter()
+                    .take_while(|byte| byte.is_ascii_digit());
+                let sent = digits.fold(0, |number, digit| number * 10 + u64::from(digit - b'0'));
+                let late = now.saturating_sub(Duration::from_micros(sent));
+                let step = (late.as_nanos() / STEP.as_nanos()) as usize;
+                self.steps[step.min(STEPS)].fetch_add(1, Ordering::Relaxed);
+                count += 1;
+            }
         }
-        rest.drain(..=end);
+        self.count.fetch_add(count, Ordering::Relaxed);
+        rest.clear();
+        rest.extend_from_slice(&piece[last..]);
     }
 
     fn percentile(&self, share: f64) -> Duration {
@@ -121,27 +124,15 @@ fn maps(namespace: usize) -> String {
     format!("/api/v1/namespaces/w{namespace}/configmaps")
 }
 
-#[tokio::main]
-async fn main() -> ExitCode {
-    match run(&Flags::parse()).await {
-        Ok(code) => code,
-        Err(error) => {
-            eprintln!("watch-load: {error}");
-            ExitCode::FAILURE
-        }
-    }
-}
-
-async fn run(flags: &Flags) -> Result<ExitCode, Failed> {
-    let mut control_plane = ControlPlane::start_with(Timings::DEFAULT, &[]).await;
-    prepare(&control_plane, flags).await?;
+pub async fn run(control_plane: &mut ControlPlane, flags: &Flags) -> Result<Missed, Failed> {
+    prepare(control_plane, flags).await?;
     let heard = Arc::new(Heard::new());
     let before = control_plane.process().resident();
     let mut watches = JoinSet::new();
     let mut connections = Vec::new();
     for watcher in 0..flags.watchers {
         if watcher % flags.per_connection == 0 {
-            connections.push(control_plane.admin_endpoint().connect().await?);
+            connections.push(control_plane.admin_endpoint().connect_wide().await?);
         }
         if let Some(connection) = connections.last_mut() {
             let path = format!(
@@ -163,7 +154,7 @@ async fn run(flags: &Flags) -> Result<ExitCode, Failed> {
 
     let gauge = Gauge::start(control_plane.process().pid());
     let begun = Instant::now();
-    let written = write(&control_plane, flags, &heard).await?;
+    let written = write(control_plane, flags, &heard).await?;
     let seconds = begun.elapsed().as_secs_f64();
     let cost = gauge.read();
     let expected = expected(flags, written);
@@ -193,23 +184,26 @@ async fn run(flags: &Flags) -> Result<ExitCode, Failed> {
         cost.resident_megabytes,
         cost.cores
     );
-    Ok(if late <= flags.bar {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    })
+    let [late, bar] = [late, flags.bar].map(|time| time.as_secs_f64() * 1e3);
+    let mut missed = Missed::new();
+    hold(&mut missed, "p99 of deliveries", late, bar);
+    if (written as f64) < 0.99 * f64::from(flags.rate) * flags.duration.as_secs_f64() {
+        missed.push(format!("fewer than {} writes/s were made", flags.rate));
+    }
+    Ok(missed)
 }
 
-/// Makes namespaces, and an object in each.
+/// Makes namespaces, and objects in each: all in all one for each writer at least, so that they are not in each other's way.
 async fn prepare(control_plane: &ControlPlane, flags: &Flags) -> Result<(), Failed> {
     let mut connection = control_plane.admin_endpoint().connect().await?;
     for namespace in 0..flags.namespaces {
         let name = json!({"metadata": {"name": format!("w{namespace}")}});
-        let object = json!({"metadata": {"name": "m"}, "data": {"x": "x".repeat(flags.size)}});
-        for (path, body) in [
-            ("/api/v1/namespaces".to_owned(), name),
-            (maps(namespace), object),
-        ] {
+        let objects = (0..flags.objects()).map(|index| {
+            let data = json!({"x": "x".repeat(flags.size)});
+            let object = json!({"metadata": {"name": format!("m{index}")}, "data": data});
+            (maps(namespace), object)
+        });
+        for (path, body) in once(("/api/v1/namespaces".to_owned(), name)).chain(objects) {
             let answer = connection.post(&path, &body).await?;
             if answer.code != StatusCode::CREATED {
                 return Err(format!("{path}: {}", answer.text()).into());
@@ -251,13 +245,14 @@ async fn write(control_plane: &ControlPlane, flags: &Flags, heard: &Heard) -> Re
     for writer in 0..flags.writers {
         let mut connection = control_plane.admin_endpoint().connect().await?;
         let (next, namespaces, origin) = (Arc::clone(&next), flags.namespaces as u64, heard.origin);
+        let object = writer as usize % flags.objects();
         let first = Instant::now() + pause * writer / flags.writers;
         writers.spawn(async move {
             let mut ticks = tokio::time::interval_at(first, pause);
             while Instant::now() < end {
                 ticks.tick().await;
                 let number = next.fetch_add(1, Ordering::Relaxed);
-                let path = format!("{}/m", maps(usize::try_from(number % namespaces)?));
+                let path = format!("{}/m{object}", maps(usize::try_from(number % namespaces)?));
                 let sent = origin.elapsed().as_micros().to_string();
                 let patch = json!({"data": {"sent": sent}});
                 let answer = connection.patch(&path, &patch).await?;
