@@ -341,6 +341,14 @@ pub fn token(bytes: &[u8]) {
 pub fn message(bytes: &[u8]) {
     let _ = protobuf::object(bytes);
     let _ = protobuf::delete_options(bytes);
+    // Without an envelope too: chance does not spell a kind's name.
+    for (version, kind) in [
+        ("apps/v1", "Deployment"),
+        ("apiextensions.k8s.io/v1", "CustomResourceDefinition"),
+    ] {
+        let decoder = protobuf::Decoder::of(version, kind).expect("a built-in kind");
+        let _ = decoder.decode(bytes);
+    }
 }
 
 /// Rules at work: bytes are a rule and an object, apart at the first line feed. A rule that a definition may have ends,

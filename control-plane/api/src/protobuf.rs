@@ -88,22 +88,25 @@ impl Decoder {
         Table::get().find(&name).map(Self)
     }
 
-    pub(crate) fn message(self) -> MessageId {
-        self.0
+    /// Its message, if JSON is read by that too.
+    pub(crate) fn message(self) -> Option<MessageId> {
+        Table::get().is_typed(self.0).then_some(self.0)
     }
 
     /// Makes JSON what the typed object would be: unknown fields go, and what is always there comes. The error says
     /// which value is of another type.
     pub fn settle(self, object: &mut Value) -> Result<(), String> {
-        native::read(self.0, object).map_err(|mismatch| mismatch.json)?;
-        native::complete(self.0, object, false);
+        if let Some(message) = self.message() {
+            native::read(message, object).map_err(|mismatch| mismatch.json)?;
+            native::complete(message, object, false);
+        }
         Ok(())
     }
 
     /// The fields of the object, without `apiVersion` and `kind`, or what is wrong with the message.
     pub fn decode(self, raw: &[u8]) -> Result<Map<String, Value>, String> {
         let mut object = Map::new();
-        decode::message(self.0, raw, &mut object).map_err(|error| error.to_string())?;
+        decode::message(self.0, raw, &mut object, 1).map_err(|error| error.to_string())?;
         Ok(object)
     }
 }

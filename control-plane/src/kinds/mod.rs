@@ -96,7 +96,7 @@ pub fn kubernetes() -> Vec<Kind> {
 fn typed(kind: Kind) -> Kind {
     let message = Decoder::of(&kind.api_version(), kind.kind);
     Kind {
-        schema: schema::of(&kind).or_else(|| message.map(TypeRef::of_message)),
+        schema: schema::of(&kind).or_else(|| message.and_then(TypeRef::of_message)),
         protobuf: message,
         ..kind
     }

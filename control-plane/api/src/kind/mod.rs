@@ -464,7 +464,7 @@ impl Kind {
     /// The message of a kind whose objects are typed ones.
     pub(crate) fn native(&self) -> Option<protobuf::table::MessageId> {
         let decoder = self.protobuf.filter(|_| self.builtin);
-        decoder.map(protobuf::Decoder::message)
+        decoder.and_then(protobuf::Decoder::message)
     }
 
     /// Whether the status is a part of its own.

@@ -65,7 +65,7 @@ fn zero(form: Form) -> Value {
     match form {
         Form::Text => "".into(),
         Form::Boolean => false.into(),
-        Form::Integer | Form::Long | Form::IntOrText => 0.into(),
+        Form::Integer | Form::Long | Form::Double | Form::IntOrText => 0.into(),
         Form::Quantity => "0".into(),
         Form::Bytes | Form::Time | Form::MicroTime | Form::Json | Form::Texts => Value::Null,
         Form::Message(of) => {

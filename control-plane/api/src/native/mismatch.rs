@@ -166,6 +166,7 @@ fn element_type(field: &Field) -> String {
         Form::Boolean => "bool".into(),
         Form::Integer => "int32".into(),
         Form::Long => "int64".into(),
+        Form::Double => "float64".into(),
         Form::Bytes => "[]uint8".into(),
         Form::Time => "v1.Time".into(),
         Form::MicroTime => "v1.MicroTime".into(),

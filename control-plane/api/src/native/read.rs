@@ -260,7 +260,7 @@ fn zero(form: Form) -> Value {
     match form {
         Form::Text | Form::Bytes => "".into(),
         Form::Boolean => false.into(),
-        Form::Integer | Form::Long | Form::IntOrText => 0.into(),
+        Form::Integer | Form::Long | Form::Double | Form::IntOrText => 0.into(),
         Form::Quantity => "0".into(),
         Form::Message(_) => Map::new().into(),
         Form::Time | Form::MicroTime | Form::Json | Form::Texts => Value::Null,

@@ -4,7 +4,9 @@ use super::{complete, read};
 use crate::protobuf::Decoder;
 
 fn message(version: &str, kind: &str) -> crate::protobuf::table::MessageId {
-    Decoder::of(version, kind).expect("a known kind").message()
+    Decoder::of(version, kind)
+        .and_then(Decoder::message)
+        .expect("a known kind")
 }
 
 fn deployment(spec: &Value) -> Value {

@@ -6,9 +6,13 @@ use jiff::Timestamp;
 use serde_json::{Map, Value};
 
 use super::{
-    table::{Count, Field, Form, MessageId, Table},
+    table::{Count, Field, Form, MessageId, Table, WHOLE},
     wire::{Fields, Wire, WireError},
 };
+use crate::object::{bounds::Extent, parse::untrusted};
+
+/// Levels of objects and lists, as many as a body in JSON may have. The schemas of a definition hold themselves.
+const DEEPEST: usize = 127;
 
 /// Why a message has no JSON.
 #[derive(Debug, thiserror::Error)]
@@ -45,22 +49,34 @@ fn mismatch(wanted: &str) -> DecodeError {
     DecodeError::Wire(format!("is not {wanted}"))
 }
 
-/// Decodes a message into the fields of an object; what is there already is overwritten, and messages are merged.
+fn within_depth(level: usize) -> Result<(), DecodeError> {
+    if level > DEEPEST {
+        return Err(DecodeError::Wire("is nested too deep".into()));
+    }
+    Ok(())
+}
+
+/// Decodes a message into the fields of an object, which is at this `level`; what is there already is overwritten, and messages
+/// are merged.
 pub(super) fn message(
     id: MessageId,
     bytes: &[u8],
     object: &mut Map<String, Value>,
+    level: usize,
 ) -> Result<(), DecodeError> {
+    within_depth(level)?;
     let mut fields = Fields::new(bytes);
     while let Some((number, wire)) = fields.next()? {
         let Some(field) = Table::get().field(id, number) else {
             continue;
         };
         match (field.name, field.form, wire) {
-            (None, Form::Message(of), Wire::Bytes(bytes)) => message(of, bytes, object)?,
+            (None, Form::Message(of), Wire::Bytes(bytes)) => message(of, bytes, object, level)?,
             (None, ..) => return Err(mismatch("a message")),
+            (Some(WHOLE), ..) => one_more(WHOLE, field, wire, object, level)?,
             (Some(name), ..) => {
-                one_more(name, field, wire, object).map_err(|error| error.inside(name))?;
+                one_more(name, field, wire, object, level + 1)
+                    .map_err(|error| error.inside(name))?;
             }
         }
     }
@@ -73,6 +89,7 @@ fn one_more(
     field: &Field,
     wire: Wire<'_>,
     object: &mut Map<String, Value>,
+    level: usize,
 ) -> Result<(), DecodeError> {
     match field.count {
         Count::List | Count::KeptList => {
@@ -89,21 +106,21 @@ fn one_more(
                         items.push(number.cast_signed().into());
                     }
                 }
-                _ => items.push(value(field.form, wire, None)?),
+                _ => items.push(value(field.form, wire, None, level + 1)?),
             }
         }
         Count::Map | Count::KeptMap => {
             let Wire::Bytes(entry) = wire else {
                 return Err(mismatch("a map"));
             };
-            let (key, value) = entry_of(field.form, entry)?;
+            let (key, value) = entry_of(field.form, entry, level + 1)?;
             let entries = object.entry(name).or_insert_with(|| Map::new().into());
             if let Some(entries) = entries.as_object_mut() {
                 entries.insert(key, value);
             }
         }
         Count::One | Count::Kept | Count::Written | Count::Optional | Count::Nullable => {
-            let value = value(field.form, wire, object.remove(name))?;
+            let value = value(field.form, wire, object.remove(name), level)?;
             let is_left_out = match field.count {
                 Count::One | Count::Written => is_zero(&value),
                 Count::Kept => {
@@ -120,7 +137,7 @@ fn one_more(
 }
 
 /// One entry of a map. What an entry leaves out is zero.
-fn entry_of(form: Form, bytes: &[u8]) -> Result<(String, Value), DecodeError> {
+fn entry_of(form: Form, bytes: &[u8], level: usize) -> Result<(String, Value), DecodeError> {
     let (mut key, mut found) = (String::new(), None);
     let mut fields = Fields::new(bytes);
     while let Some((number, wire)) = fields.next()? {
@@ -130,8 +147,8 @@ fn entry_of(form: Form, bytes: &[u8]) -> Result<(String, Value), DecodeError> {
             _ => {}
         }
     }
-    let value =
-        value(form, found.unwrap_or(Wire::Bytes(&[])), None).map_err(|error| error.inside(&key))?;
+    let value = value(form, found.unwrap_or(Wire::Bytes(&[])), None, level)
+        .map_err(|error| error.inside(&key))?;
     Ok((key, value))
 }
 
@@ -147,11 +164,40 @@ fn is_zero(value: &Value) -> bool {
 }
 
 /// One value. `before`: what an earlier field of the same number gave; messages are merged with it.
-fn value(form: Form, wire: Wire<'_>, before: Option<Value>) -> Result<Value, DecodeError> {
+fn value(
+    form: Form,
+    wire: Wire<'_>,
+    before: Option<Value>,
+    level: usize,
+) -> Result<Value, DecodeError> {
+    // Apart, so that each level of a schema takes little of the stack.
+    match form {
+        Form::Message(of) => nested(of, wire, before, level),
+        _ => anew(form, wire, level),
+    }
+}
+
+fn nested(
+    of: MessageId,
+    wire: Wire<'_>,
+    before: Option<Value>,
+    level: usize,
+) -> Result<Value, DecodeError> {
+    let mut object = match before {
+        Some(Value::Object(object)) => object,
+        _ => Map::new(),
+    };
+    message(of, bytes(wire)?, &mut object, level)?;
+    Ok(object.remove(WHOLE).unwrap_or_else(|| object.into()))
+}
+
+/// One value that is merged with nothing.
+fn anew(form: Form, wire: Wire<'_>, level: usize) -> Result<Value, DecodeError> {
     Ok(match form {
         Form::Text => text(wire)?.into(),
         Form::Boolean => (number(wire)? != 0).into(),
         Form::Integer | Form::Long => number(wire)?.into(),
+        Form::Double => double(wire)?,
         Form::Bytes => STANDARD.encode(bytes(wire)?).into(),
         Form::Time => time(wire, "%Y-%m-%dT%H:%M:%SZ")?,
         Form::MicroTime => time(wire, "%Y-%m-%dT%H:%M:%S.%6fZ")?,
@@ -170,8 +216,12 @@ fn value(form: Form, wire: Wire<'_>, before: Option<Value>) -> Result<Value, Dec
         }
         Form::Json => match part(wire, 1)?.map(bytes).transpose()? {
             None | Some([]) => Value::Null,
-            Some(json) => crate::object::parse::untrusted(json)
-                .map_err(|error| DecodeError::Wire(format!("is not JSON: {error}")))?,
+            Some(json) => {
+                let value = untrusted(json)
+                    .map_err(|error| DecodeError::Wire(format!("is not JSON: {error}")))?;
+                within_depth(level - 1 + Extent::of(&value).depth)?;
+                value
+            }
         },
         Form::Texts => {
             let mut items = Vec::new();
@@ -183,14 +233,7 @@ fn value(form: Form, wire: Wire<'_>, before: Option<Value>) -> Result<Value, Dec
             }
             Value::Array(items)
         }
-        Form::Message(of) => {
-            let mut object = match before {
-                Some(Value::Object(object)) => object,
-                _ => Map::new(),
-            };
-            message(of, bytes(wire)?, &mut object)?;
-            object.into()
-        }
+        Form::Message(of) => nested(of, wire, None, level)?,
     })
 }
 
@@ -214,6 +257,16 @@ fn number(wire: Wire<'_>) -> Result<i64, DecodeError> {
         Wire::Bytes([]) => Ok(0),
         _ => Err(mismatch("a number")),
     }
+}
+
+/// Go writes a whole one as an integer.
+fn double(wire: Wire<'_>) -> Result<Value, DecodeError> {
+    let Wire::Double(bytes) = wire else {
+        return Err(mismatch("a double"));
+    };
+    let number = f64::from_le_bytes(bytes);
+    let number = number.to_string().parse::<serde_json::Number>();
+    number.map(Value::from).map_err(|_| mismatch("finite"))
 }
 
 /// The last field of this number in a message.

@@ -4,7 +4,8 @@
     make-table.py API_CHECKOUT APIMACHINERY_CHECKOUT [REVISION] > messages.txt
 
 The checkouts are those of k8s.io/api and k8s.io/apimachinery, work trees or bare; REVISION is a branch of theirs,
-`release-1.36`. The folder `apiregistration` of k8s.io/kube-aggregator stands among those of the first.
+`release-1.36`. The folders `apiregistration` of k8s.io/kube-aggregator and `apiextensions` of
+k8s.io/apiextensions-apiserver stand among those of the first.
 """
 import re
 import subprocess
@@ -31,6 +32,7 @@ flowcontrol/v1: FlowSchema PriorityLevelConfiguration
 admissionregistration/v1: ValidatingWebhookConfiguration MutatingWebhookConfiguration ValidatingAdmissionPolicy
     ValidatingAdmissionPolicyBinding MutatingAdmissionPolicy MutatingAdmissionPolicyBinding
 apiregistration/v1: APIService
+apiextensions/v1: CustomResourceDefinition
 rbac/v1: Role ClusterRole RoleBinding ClusterRoleBinding
 authorization/v1: SelfSubjectAccessReview SelfSubjectRulesReview SubjectAccessReview LocalSubjectAccessReview
 authentication/v1: TokenReview TokenRequest SelfSubjectReview
@@ -41,8 +43,10 @@ FORMS = {
     "string": "s", "bool": "b", "int32": "i", "int64": "l", "int": "l", "uint8": "i", "[]byte": "y",
     "types.UID": "s", "types.NodeName": "s", "meta.v1.Time": "T", "meta.v1.MicroTime": "M",
     "meta.v1.FieldsV1": "R", "runtime.RawExtension": "R", "resource.Quantity": "Q", "intstr.IntOrString": "I",
-    "meta.v1.TypeMeta": None,
+    "float64": "d", "apiextensions.v1.JSON": "R", "meta.v1.TypeMeta": None,
 }
+# Types that JSON has as one of their fields.
+UNIONS = {"JSONSchemaPropsOrArray", "JSONSchemaPropsOrBool", "JSONSchemaPropsOrStringArray"}
 
 
 class Package:
@@ -55,6 +59,8 @@ class Package:
             self.imports[alias or parts[-1]] = end or ".".join(parts[-2:])
         for name, body in re.findall(r"^type (\w+) struct \{\n(.*?)^\}", text, re.M | re.S):
             self.structs[name] = re.findall(r"^\s*(?:(\w+)\s+)?([^\s/`]+)\s+`([^`]+)`", body, re.M)
+        for name in re.findall(r"^type (\w+) struct\{\}", text, re.M):
+            self.structs[name] = []
         for name, of in re.findall(r"^type (\w+) ([\w\[\].*]+)\s*$", text, re.M):
             self.aliases[name] = of
 
@@ -72,6 +78,8 @@ def package(name):
     if name not in packages:
         path = name.replace(".", "/")
         text = read(machinery, f"pkg/apis/{path}/types.go") if name == "meta.v1" else read(api, f"{path}/types.go")
+        if name == "apiextensions.v1":
+            text += read(api, f"{path}/types_jsonschema.go")
         packages[name] = Package(name, text)
     return packages[name]
 
@@ -124,6 +132,10 @@ def message(at, name):
     for _, go, tags in at.structs[name]:
         json = re.search(r'json:"([^",]*)', tags)
         tag = re.search(r'protobuf:"\w+,(\d+),', tags)
+        if name in UNIONS:
+            kind = form(at, go.lstrip("*"))
+            fields.append((int(tag[1]), f"{tag[1]}:|:{kind if kind[0] == '[' else '*' + kind}"))
+            continue
         if not json or not tag:
             continue
         kind = form(at, go.lstrip("*"))
@@ -150,12 +162,12 @@ for where, names in re.findall(r"(\w+/v\d): ([^:]*)(?=\n\w+/|\Z)", ROOTS.strip()
         message(package(where.replace("/", ".")), name)
 print("""# The messages of Kubernetes' own kinds, one a line: its name, then number:name:form of its fields, in the order in which
 # JSON has them.
-# Forms: s string, b boolean, i integer of 32 bits, l of 64, y bytes, T time, M time with microseconds, Q quantity,
+# Forms: s string, b boolean, i integer of 32 bits, l of 64, d double, y bytes, T time, M time with microseconds, Q quantity,
 # I integer or string, R JSON, L a named list of strings, else a message's name; before it: [] list, {} map with string
 # keys; before that: * may be absent (so that zero is a value), ? the same and null in JSON then, ! is there also when it
 # is zero, + the same in JSON only.
 # After it: = and the name of its Go type, where that has one of its own. The field name ~ means that the message's
-# fields are in place.
+# fields are in place, | that the field is the whole of its message in JSON.
 # Derived from k8s.io/api and k8s.io/apimachinery (Apache-2.0) by make-table.py.""")
 for name in sorted(lines):
     print(f"{name} {lines[name]}".rstrip())

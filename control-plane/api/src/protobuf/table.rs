@@ -8,6 +8,9 @@ use crate::schema::ByName;
 /// See the file's first lines for its form.
 static TEXT: &str = include_str!("messages.txt");
 
+/// The name of a field that is the whole of its message in JSON.
+pub(super) const WHOLE: &str = "|";
+
 /// What a field's value is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
@@ -17,6 +20,7 @@ pub(crate) enum Form {
     Integer,
     /// 64 bits.
     Long,
+    Double,
     Bytes,
     Time,
     MicroTime,
@@ -124,7 +128,12 @@ impl Table {
         self.messages[message.0].name
     }
 
-    /// The same without its group: `Deployment`.
+    /// Whether JSON is read by this message too. A definition is not: its schemas hold themselves, and have readers of their own.
+    pub fn is_typed(&self, message: MessageId) -> bool {
+        !self.name(message).starts_with("apiextensions.")
+    }
+
+    /// Its name without its group: `Deployment`.
     pub fn short_name(&self, message: MessageId) -> &'static str {
         let name = self.name(message);
         name.rsplit('.').next().unwrap_or(name)
@@ -216,6 +225,7 @@ impl Field {
             "b" => Form::Boolean,
             "i" => Form::Integer,
             "l" => Form::Long,
+            "d" => Form::Double,
             "y" => Form::Bytes,
             "T" => Form::Time,
             "M" => Form::MicroTime,
@@ -259,9 +269,9 @@ mod tests {
         }
     }
 
-    /// Decoding recurses, and the table bounds how deep.
+    /// What is made of a typed message recurses, and the table bounds how deep.
     #[test]
-    fn no_message_holds_itself() {
+    fn no_typed_message_holds_itself() {
         fn depth(table: &Table, message: MessageId, above: usize) -> usize {
             assert!(above < 32, "{message:?}");
             let below = table.messages[message.0]
@@ -276,8 +286,9 @@ mod tests {
         let table = Table::get();
         let pod = table.find("core.v1.Pod").expect("a pod");
         assert!(depth(table, pod, 0) > 4);
-        for place in 0..table.messages.len() {
-            depth(table, MessageId(place), 0);
+        let all = (0..table.messages.len()).map(MessageId);
+        for message in all.filter(|message| table.is_typed(*message)) {
+            depth(table, message, 0);
         }
     }
 }

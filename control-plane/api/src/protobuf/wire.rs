@@ -7,7 +7,9 @@ pub(super) enum Wire<'a> {
     Number(u64),
     /// Texts, bytes and messages.
     Bytes(&'a [u8]),
-    /// Of a fixed width, which no field of Kubernetes has.
+    /// The bytes of a double, the lowest first.
+    Double([u8; 8]),
+    /// Of four bytes, which no field of Kubernetes has.
     Other,
 }
 
@@ -40,7 +42,7 @@ impl<'a> Fields<'a> {
         let key = self.number()?;
         let value = match key & 7 {
             0 => Wire::Number(self.number()?),
-            1 => self.take(8).map(|_| Wire::Other)?,
+            1 => Wire::Double(self.take(8)?.try_into().map_err(|_| WireError::Short)?),
             2 => {
                 let length = usize::try_from(self.number()?).map_err(|_| WireError::Short)?;
                 Wire::Bytes(self.take(length)?)
@@ -101,7 +103,7 @@ mod tests {
             (
                 "eight bytes",
                 &[0x19, 1, 2, 3, 4, 5, 6, 7, 8],
-                Ok(Some((3, Wire::Other))),
+                Ok(Some((3, Wire::Double([1, 2, 3, 4, 5, 6, 7, 8])))),
             ),
             (
                 "a short text",

@@ -15,8 +15,8 @@ use crate::protobuf::{
 };
 
 impl TypeRef {
-    /// The schema of one of Kubernetes' own kinds, when its message is known.
-    pub fn of_message(decoder: Decoder) -> Self {
+    /// The schema of one of Kubernetes' own kinds, when its message tells it.
+    pub fn of_message(decoder: Decoder) -> Option<Self> {
         let mut arena = Arena::new(true);
         let metadata = builtin::object_meta(&mut arena);
         let mut builder = Builder {
@@ -24,11 +24,11 @@ impl TypeRef {
             metadata,
             done: BTreeMap::new(),
         };
-        let id = builder.message(decoder.message());
-        Self {
+        let id = builder.message(decoder.message()?);
+        Some(Self {
             arena: Arc::new(builder.arena),
             id,
-        }
+        })
     }
 }
 
@@ -66,7 +66,9 @@ impl Builder {
                 self.arena.push(Type::Scalar(Scalar::Text))
             }
             Form::Boolean => self.arena.push(Type::Scalar(Scalar::Boolean)),
-            Form::Integer | Form::Long => self.arena.push(Type::Scalar(Scalar::Number)),
+            Form::Integer | Form::Long | Form::Double => {
+                self.arena.push(Type::Scalar(Scalar::Number))
+            }
             Form::Quantity | Form::IntOrText => self.arena.push(Type::Scalar(Scalar::Any)),
             Form::Json => ANY,
             Form::Texts => {
@@ -106,7 +108,7 @@ fn zero(field: &table::Field) -> Option<Value> {
         (Count::Kept | Count::Written, form) => Some(match form {
             Form::Text => "".into(),
             Form::Boolean => false.into(),
-            Form::Integer | Form::Long | Form::IntOrText => 0.into(),
+            Form::Integer | Form::Long | Form::Double | Form::IntOrText => 0.into(),
             Form::Quantity => "0".into(),
             Form::Message(_) => Map::new().into(),
             Form::Bytes | Form::Time | Form::MicroTime | Form::Json | Form::Texts => Value::Null,
@@ -135,7 +137,12 @@ mod tests {
             has_status: false,
             kept_by_status: &["labels"],
         };
-        track_update(&TypeRef::of_message(decoder), None, &mut new, &manager);
+        track_update(
+            &TypeRef::of_message(decoder).unwrap(),
+            None,
+            &mut new,
+            &manager,
+        );
         assert_eq!(
             new["metadata"]["managedFields"][0]["fieldsV1"],
             json!({"f:spec": {"f:groups": {}, "f:user": {}, "f:resourceAttributes": {".": {}, "f:verb": {}}}})

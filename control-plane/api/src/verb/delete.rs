@@ -96,9 +96,8 @@ impl DeleteOptions {
             let why = body::not_registered(text("kind"), version);
             return Err(Failure::bad_request(why));
         }
-        if let Some(decoder) = Decoder::of("meta/v1", "DeleteOptions") {
-            native::read(decoder.message(), value)
-                .map_err(|mismatch| Failure::bad_request(mismatch.json))?;
+        if let Some(message) = Decoder::of("meta/v1", "DeleteOptions").and_then(Decoder::message) {
+            native::read(message, value).map_err(|mismatch| Failure::bad_request(mismatch.json))?;
         }
         let dry_run = value["dryRun"]
             .as_array()

@@ -38,6 +38,14 @@ fn context() -> RequestContext {
 }
 
 #[test]
+fn every_built_in_kind_takes_protobuf() {
+    let without = kubernetes()
+        .into_iter()
+        .filter(|kind| kind.protobuf.is_none());
+    assert_eq!(without.map(|kind| kind.kind).collect::<Vec<_>>(), [""; 0]);
+}
+
+#[test]
 fn names_are_told_apart() {
     let mut paths = BTreeSet::new();
     let mut words = BTreeMap::new();

@@ -98,7 +98,7 @@ pub(super) fn kind(
         storage: Storage::Review(review),
         builtin: true,
         generation: false,
-        schema: message.map(TypeRef::of_message),
+        schema: message.and_then(TypeRef::of_message),
         protobuf: message,
         ..Kind::new(group, "v1", kind, plural, singular)
     }

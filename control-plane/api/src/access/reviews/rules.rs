@@ -70,7 +70,8 @@ fn metadata(metadata: &Value, here: bool) -> Option<FieldError> {
         return None;
     }
     let shown = Decoder::of("meta/v1", "ObjectMeta")
-        .map(|decoder| native::in_order(decoder.message(), metadata))
+        .and_then(Decoder::message)
+        .map(|message| native::in_order(message, metadata))
         .unwrap_or_default();
     let why = if here {
         "must be empty except for namespace"

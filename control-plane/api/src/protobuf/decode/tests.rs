@@ -5,6 +5,7 @@ use k8s_pb::{
         apps::v1 as apps, authorization::v1 as authorization, coordination::v1 as coordination,
         core::v1 as core, networking::v1 as networking, policy::v1 as policy,
     },
+    apiextensions_apiserver::pkg::apis::apiextensions::v1 as extensions,
     apimachinery::pkg::{
         api::resource::Quantity, apis::meta::v1 as meta, runtime::RawExtension,
         util::intstr::IntOrString,
@@ -19,7 +20,7 @@ use super::*;
 fn decode(name: &str, bytes: &[u8]) -> Result<Value, DecodeError> {
     let mut object = Map::new();
     let id = Table::get().find(name).expect("a message of the table");
-    message(id, bytes, &mut object)?;
+    message(id, bytes, &mut object, 1)?;
     Ok(object.into())
 }
 
@@ -315,6 +316,99 @@ fn what_is_wrong_is_said_with_its_place() {
     }
 }
 
+const SCHEMA: &str = "apiextensions.v1.JSONSchemaProps";
+
+#[test]
+fn a_schema_has_doubles_and_fields_of_several_shapes() {
+    use extensions::{
+        Json, JsonSchemaProps, JsonSchemaPropsOrArray, JsonSchemaPropsOrBool,
+        JsonSchemaPropsOrStringArray,
+    };
+    let of_type = |name| JsonSchemaProps {
+        r#type: Some(text(name)),
+        ..JsonSchemaProps::default()
+    };
+    let or_bool = |allows, schema: Option<JsonSchemaProps>| {
+        Some(Box::new(JsonSchemaPropsOrBool {
+            allows: Some(allows),
+            schema: schema.map(Box::new),
+        }))
+    };
+    let items = |schema: Option<JsonSchemaProps>, j_son_schemas| JsonSchemaProps {
+        items: Some(Box::new(JsonSchemaPropsOrArray {
+            schema: schema.map(Box::new),
+            j_son_schemas,
+        })),
+        ..JsonSchemaProps::default()
+    };
+    let raw = |json: &str| Json {
+        raw: Some(json.into()),
+    };
+    let number = JsonSchemaProps {
+        minimum: Some(0.0),
+        maximum: Some(2.5),
+        default: Some(raw("0")),
+        r#enum: vec![raw("0"), raw("null")],
+        ..of_type("number")
+    };
+    let needs = JsonSchemaPropsOrStringArray {
+        schema: None,
+        property: vec![text("one")],
+    };
+    let schema = JsonSchemaProps {
+        properties: [
+            (text("|"), number),
+            (text("one"), items(Some(of_type("string")), Vec::new())),
+            (text("many"), items(None, vec![of_type("string")])),
+        ]
+        .into(),
+        additional_properties: or_bool(true, Some(of_type("string"))),
+        additional_items: or_bool(false, None),
+        dependencies: [(text("many"), needs)].into(),
+        x_kubernetes_preserve_unknown_fields: Some(false),
+        ..JsonSchemaProps::default()
+    };
+    assert_eq!(
+        decode(SCHEMA, &schema.encode_to_vec()).unwrap(),
+        json!({
+            "properties": {
+                "|": {"type": "number", "minimum": 0, "maximum": 2.5, "default": 0, "enum": [0, null]},
+                "one": {"items": {"type": "string"}},
+                "many": {"items": [{"type": "string"}]},
+            },
+            "additionalProperties": {"type": "string"}, "additionalItems": false,
+            "dependencies": {"many": ["one"]}, "x-kubernetes-preserve-unknown-fields": false,
+        })
+    );
+    let endless = JsonSchemaProps {
+        maximum: Some(f64::INFINITY),
+        ..JsonSchemaProps::default()
+    };
+    let error = decode(SCHEMA, &endless.encode_to_vec()).unwrap_err();
+    assert_eq!(error.to_string(), "maximum: is not finite");
+}
+
+#[test]
+fn a_schema_is_no_deeper_than_json_may_be() {
+    // The field `not`, and `items` with its one schema.
+    for numbers in [&[28][..], &[1, 24]] {
+        let nested = |levels| {
+            let around = numbers.repeat(levels).into_iter();
+            around.fold(Vec::new(), |inner, number| {
+                let mut outer = Vec::new();
+                prost::encoding::bytes::encode(number, &inner, &mut outer);
+                outer
+            })
+        };
+        let deepest = decode(SCHEMA, &nested(DEEPEST - 1)).unwrap();
+        assert!(serde_json::from_str::<Value>(&deepest.to_string()).is_ok());
+        for levels in [DEEPEST, 10_000] {
+            let error = decode(SCHEMA, &nested(levels)).unwrap_err().to_string();
+            assert!(error.ends_with("is nested too deep"), "{error}");
+        }
+    }
+}
+
 proptest! {
     /// Whatever arrives, it is decoded or refused.
     #[test]
@@ -324,7 +418,7 @@ proptest! {
         bytes[at] = byte;
         let _ = decode("apps.v1.Deployment", &bytes);
         let _ = decode("apps.v1.Deployment", &bytes[..at]);
-        for name in ["core.v1.Secret", "core.v1.Event", "core.v1.Pod", "apps.v1.ControllerRevision"] {
+        for name in ["core.v1.Secret", "core.v1.Event", "core.v1.Pod", "apps.v1.ControllerRevision", SCHEMA] {
             let _ = decode(name, &noise);
         }
     }
