@@ -478,3 +478,39 @@ async fn an_end_that_a_slow_watch_lost_leaves_no_dependent_behind() {
     controllers.turn().await;
     assert_eq!(world.owners("left").await, None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn renewals_do_not_overrun_the_watch_during_a_long_pass() {
+    let (mut world, mut controllers) = World::in_turns().await;
+    world.make("owner", &[]).await;
+    controllers.turn().await;
+    let references = world.references(&[("owner", false)]);
+    for number in 0..3000 {
+        let map =
+            json!({"metadata": {"name": format!("m{number}"), "ownerReferences": references}});
+        let (code, _) = world
+            .send("POST", "/api/v1/namespaces/a/configmaps", &map)
+            .await;
+        assert_eq!(code, 201);
+    }
+    let store = world.server.store();
+    let table = world.server.registry().table();
+    let kind = table.find_kind("", "ConfigMap").unwrap();
+    let key = Key::new(kind.resource(), Some("a"), "owner");
+    let owner = world.send("GET", &path("owner"), &Value::Null).await.1;
+    let body = evenkeel_api::encode(&owner, kind);
+    controllers.turn().await;
+    let watchers = store.statistics().watchers;
+    // What is lost makes for a pass over all.
+    for _ in 0..10_000 {
+        store.renew(&key, body.clone()).unwrap();
+    }
+    for _ in 0..200 {
+        assert!(controllers.0.as_mut().now_or_never().is_none());
+        tokio::task::yield_now().await;
+        for _ in 0..400 {
+            store.renew(&key, body.clone()).unwrap();
+        }
+        assert_eq!(store.statistics().watchers, watchers);
+    }
+}

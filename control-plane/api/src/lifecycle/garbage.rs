@@ -33,6 +33,10 @@ use crate::{
     },
 };
 
+/// After so many objects of a long pass the feed is read. A fleet's renewals would overrun it meanwhile, and what is lost makes
+/// for another such pass.
+const BETWEEN_READINGS: usize = 256;
+
 /// Owners by uid, and by whom they are held.
 #[derive(Default)]
 struct Dependents {
@@ -113,7 +117,13 @@ impl Collector {
         if !self.feed.is_caught_up() {
             return;
         }
-        while let Some(key) = self.queue.pop_front() {
+        for count in 1_usize.. {
+            if count % BETWEEN_READINGS == 0 {
+                self.catch_up().await;
+            }
+            let Some(key) = self.queue.pop_front() else {
+                return;
+            };
             consume_budget().await;
             self.queued.remove(&key);
             if let Err(failure) = self.look_at(&key).await
@@ -144,12 +154,16 @@ impl Collector {
         }
     }
 
-    /// The dependents of an owner, with all that were written before it was read: the store is ahead of the feed.
-    async fn all_dependents(&mut self, owner: &str) -> Vec<Key> {
+    async fn catch_up(&mut self) {
         for change in self.feed.backlog() {
             consume_budget().await;
             self.take_in(change);
         }
+    }
+
+    /// The dependents of an owner, with all that were written before it was read: the store is ahead of the feed.
+    async fn all_dependents(&mut self, owner: &str) -> Vec<Key> {
+        self.catch_up().await;
         self.dependents.of(owner)
     }
 
