@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use super::{Definitions, Packed, document, hash, swagger};
 use crate::kind::{Kind, Table};
 
-/// Documents that are kept.
+/// Documents that are kept: those that were made last.
 const KEPT: usize = 128;
 
 /// Held by the one request that is at work.
@@ -100,9 +100,10 @@ impl Cache {
         };
         let mut all = self.made.lock();
         all.retain(|(known, _)| *known != key);
-        if all.len() < KEPT {
-            all.push((key, document.clone()));
+        if all.len() == KEPT {
+            all.remove(0);
         }
+        all.push((key, document.clone()));
         Some(document)
     }
 
