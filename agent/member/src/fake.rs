@@ -23,6 +23,8 @@ struct State {
     writes: Vec<String>,
     /// Every request is answered with this status.
     broken: Option<u16>,
+    /// Every apply is refused with this status, and quoted.
+    quoting: Option<u16>,
     /// Paths that begin so are not served.
     withdrawn: Option<String>,
     /// By path: a field that others hold, and what is said of them. An apply that is not forced fails for it.
@@ -51,6 +53,10 @@ impl Fake {
 
     pub fn break_down(&self, status: Option<u16>) {
         self.0.lock().broken = status;
+    }
+
+    pub fn refuse_applies(&self, status: u16) {
+        self.0.lock().quoting = Some(status);
     }
 
     /// Stops to serve everything below a path; what is there stays.
@@ -167,6 +173,13 @@ impl State {
                 (201, self.store(&path, body))
             }
             ("PATCH", current) if kind.contains("apply") => {
+                if let Some(code) = self.quoting {
+                    let (code, mut status) = failure(code, "Invalid");
+                    let quote = body["data"].to_string();
+                    status["details"] = json!({"causes": [{"field": "data[k]", "message": quote}]});
+                    status["message"] = quote.into();
+                    return (code, status);
+                }
                 if let Some(name) = self.lacks_namespace(path) {
                     let (code, mut status) = failure(404, "NotFound");
                     status["details"] = json!({"kind": "namespaces", "name": name});

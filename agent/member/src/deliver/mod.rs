@@ -7,6 +7,7 @@
 
 mod claim;
 mod conflict;
+mod discretion;
 mod engine;
 mod entries;
 mod health;

@@ -26,6 +26,7 @@ fn catalogue() -> Arc<Catalogue> {
     Arc::new(Catalogue::with(&[
         ("v1", "namespaces", "Namespace", false),
         ("v1", "configmaps", "ConfigMap", true),
+        ("v1", "secrets", "Secret", true),
     ]))
 }
 
@@ -448,4 +449,19 @@ async fn a_namespace_that_is_missing_is_made_and_stays() {
         fleet.member.get("/api/v1/namespaces/new/configmaps/a"),
         None
     );
+}
+
+#[tokio::test]
+async fn a_refusal_does_not_quote_a_secret() {
+    for (kind, code) in [("Secret", 422), ("Secret", 500), ("ConfigMap", 422)] {
+        let mut manifest = map("a", "aHVudGVyMg==");
+        manifest["kind"] = json!(kind);
+        let mut fleet = Fleet::new(&[manifest]);
+        fleet.member.refuse_applies(code);
+        let logged = fleet.pass().await.unfinished.unwrap();
+        let status = fleet.control.get(WORK).unwrap()["status"].to_string();
+        let quotes = [&logged, &status].map(|text| text.contains("aHVudGVyMg"));
+        assert_eq!(quotes, [kind != "Secret"; 2], "{logged} {status}");
+        assert!(kind != "Secret" || logged.contains("data[k]"), "{logged}");
+    }
 }

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use super::{
     claim::{Claim, belongs_to, claim},
     conflict::{Conflict, conflict},
+    discretion::discreet,
     health::health,
     manifest::{ObjectKey, digest, stamped, unmarked},
     member::{self, Served, scoped},
@@ -331,7 +332,7 @@ impl Reconciler {
         {
             applied = self.member.apply(&path, &sent, true).await;
         }
-        let applied = applied.map_err(|failure| fate(&failure))?;
+        let applied = applied.map_err(|failure| fate(&discreet(key, failure)))?;
         let mut placed = Placed::seen(served.clone(), &desired, &applied);
         placed.desired = digested;
         placed.shared = claim == Claim::Share;

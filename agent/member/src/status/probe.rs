@@ -62,3 +62,23 @@ async fn beginning(answer: Response<Body>) -> Result<String, kube::Error> {
     }
     Ok(String::from_utf8_lossy(&text).into_owned())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fake::Fake;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_member_without_readyz_is_judged_by_healthz() {
+        let member = Fake::default();
+        let is_healthy = async || {
+            let caller = member.caller();
+            probe(caller.client(), Duration::from_secs(5))
+                .await
+                .is_healthy()
+        };
+        assert!(!is_healthy().await);
+        member.put(FALLBACK, serde_json::json!({}));
+        assert!(is_healthy().await);
+    }
+}
