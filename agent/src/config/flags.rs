@@ -255,6 +255,14 @@ pub struct Flags {
         help_heading = "Liveness"
     )]
     pub cluster_lease_renew_interval_fraction: Option<f64>,
+    /// What the control plane's flag of this name says: the lease has to be renewed more often [default: 40s]
+    #[arg(
+        long,
+        env = "EVENKEEL_AGENT_CLUSTER_MONITOR_GRACE_PERIOD",
+        value_name = "DURATION",
+        help_heading = "Liveness"
+    )]
+    pub cluster_monitor_grace_period: Option<Span>,
 
     /// Address of /healthz, /readyz and /metrics [default: 127.0.0.1:10357]
     #[arg(
@@ -327,6 +335,7 @@ impl Flags {
             cluster_failure_threshold,
             cluster_lease_duration,
             cluster_lease_renew_interval_fraction,
+            cluster_monitor_grace_period,
             health_bind,
             log_format,
             log_level,

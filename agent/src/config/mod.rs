@@ -13,8 +13,6 @@ pub use flags::{Command, Flags, LogFormat, Span};
 
 use crate::transport::Servers;
 
-/// The control plane's default grace period: a lease that is renewed more seldom makes a live cluster Unknown.
-const GRACE_PERIOD: Duration = Duration::from_secs(40);
 /// Each renewal is a write to the control plane.
 const SHORTEST_LEASE_INTERVAL: Duration = Duration::from_millis(100);
 /// Each of them multiplies the cells that a member is told in.
@@ -235,6 +233,7 @@ impl Settings {
             flags.cluster_failure_threshold,
             flags.cluster_lease_duration,
             flags.cluster_lease_renew_interval_fraction,
+            flags.cluster_monitor_grace_period,
         )?;
         let servers = Servers {
             near,
@@ -380,6 +379,7 @@ impl Timings {
         failure: Option<Span>,
         lease: Option<Span>,
         fraction: Option<f64>,
+        grace: Option<Span>,
     ) -> Result<Self, ConfigError> {
         let positive = |flag, span: Option<Span>, seconds| {
             let duration = span.map_or(Duration::from_secs(seconds), |span| span.0);
@@ -431,14 +431,16 @@ impl Timings {
                 ),
             );
         }
-        if lease_interval >= GRACE_PERIOD {
+        let grace = positive("cluster-monitor-grace-period", grace, 40)?;
+        if lease_interval >= grace {
             return refused(
                 "cluster-lease-renew-interval-fraction",
                 fraction,
                 format!(
-                    "would renew the lease every {}, and the control plane gives a silent cluster up after {}",
+                    "would renew the lease every {}, and the control plane gives a silent cluster up after {} \
+                     (--cluster-monitor-grace-period)",
                     human(lease_interval),
-                    human(GRACE_PERIOD)
+                    human(grace)
                 ),
             );
         }

@@ -81,6 +81,11 @@ fn refusals_name_the_flag_and_the_reason() {
             "after 40s",
         ),
         (
+            &["--cluster-monitor-grace-period", "8s"],
+            "--cluster-lease-renew-interval-fraction",
+            "after 8s",
+        ),
+        (
             &["--cluster-lease-duration", "1500ms"],
             "--cluster-lease-duration",
             "whole seconds",
