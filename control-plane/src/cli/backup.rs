@@ -21,7 +21,7 @@ pub struct BackupFlags {
     #[command(flatten)]
     pub data: DataDir,
     /// The file to write; it must not be there yet
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, env = "EVENKEEL_BACKUP_TO", value_name = "FILE")]
     pub to: PathBuf,
 }
 
@@ -30,7 +30,7 @@ pub struct RestoreFlags {
     #[command(flatten)]
     pub data: DataDir,
     /// The backup to read
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, env = "EVENKEEL_RESTORE_FROM", value_name = "FILE")]
     pub from: PathBuf,
 }
 

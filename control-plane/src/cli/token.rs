@@ -45,22 +45,27 @@ pub struct CreateFlags {
     #[command(flatten)]
     pub data: DataDir,
     /// The one cluster that may join with it. Without it: any one whose name is not taken
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, env = "EVENKEEL_TOKEN_CLUSTER_NAME", value_name = "NAME")]
     pub cluster_name: Option<String>,
     /// Print the objects to apply in the member, instead of a command line
-    #[arg(long, requires = "cluster_name")]
+    #[arg(long, env = "EVENKEEL_TOKEN_MANIFEST", requires = "cluster_name")]
     pub manifest: bool,
     /// The agent's image in the manifest [default: evenkeel-agent and this version, which has to be on the nodes]
     #[arg(long, env = "EVENKEEL_AGENT_IMAGE", value_name = "IMAGE")]
     pub image: Option<Image>,
     /// How long it can be used [default: 24h]
-    #[arg(long, value_name = "DURATION")]
+    #[arg(long, env = "EVENKEEL_TOKEN_TTL", value_name = "DURATION")]
     pub ttl: Option<Span>,
     /// What it is for
-    #[arg(long, value_name = "TEXT", default_value = "")]
+    #[arg(
+        long,
+        env = "EVENKEEL_TOKEN_DESCRIPTION",
+        value_name = "TEXT",
+        default_value = ""
+    )]
     pub description: String,
     /// The URL that the agent is to dial. Without it: the first --advertise of the control plane, or its address
-    #[arg(long, value_name = "URL")]
+    #[arg(long, env = "EVENKEEL_TOKEN_SERVER", value_name = "URL")]
     pub server: Option<String>,
 }
 

@@ -162,6 +162,18 @@ fn the_file_may_hold_them_too() {
 }
 
 #[test]
+fn every_flag_of_every_command_has_a_variable() {
+    use clap::CommandFactory as _;
+    let mut commands = vec![Cli::command()];
+    while let Some(command) = commands.pop() {
+        for flag in command.get_arguments().filter(|flag| !flag.is_positional()) {
+            assert!(flag.get_env().is_some(), "{command} {}", flag.get_id());
+        }
+        commands.extend(command.get_subcommands().cloned());
+    }
+}
+
+#[test]
 fn every_flag_has_its_variable_and_its_key() {
     use clap::CommandFactory as _;
     for argument in Cli::command().get_arguments() {
