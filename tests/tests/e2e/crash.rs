@@ -272,6 +272,7 @@ async fn what_was_acknowledged_survives_every_kill() {
     }
     stop.cancel();
     following.await.unwrap();
+    assert_eq!(follower.lock().lists, 1, "a watch could not resume");
     let log = control_plane.process().log();
     assert!(!log.contains("panicked"), "{log}");
 }

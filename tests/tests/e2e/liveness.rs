@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use evenkeel_tests::{
+    fleet::objects::{self, CLUSTERS},
     harness::{Agent, ControlPlane, Target, eventually, throughout},
     member::front::Network,
 };
@@ -89,6 +90,45 @@ async fn a_stopped_agent_turns_its_cluster_unknown_within_bounds_and_a_started_o
     let reason = control_plane.turns("alpha", "True", JOINS).await;
     assert_eq!(reason, "ClusterReady");
     tainted(&control_plane, "alpha", &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_silence_is_told_once_and_a_restart_does_not_move_its_beginning() {
+    let (mut control_plane, _member, mut agent) = joined("alpha").await;
+    let timings = control_plane.timings;
+    let never = objects::cluster("never", 0);
+    let endpoint = control_plane.admin_endpoint();
+    let made = endpoint.once(http::Method::POST, CLUSTERS, Some(&never));
+    assert!(made.await.unwrap().code.is_success());
+    agent.kill();
+    let bound = timings.startup_grace + timings.monitor_period + SLACK;
+    control_plane.turns("alpha", "Unknown", bound).await;
+    let reason = control_plane.turns("never", "Unknown", bound).await;
+    assert_eq!(reason, "ClusterStatusNeverUpdated");
+
+    let told = async |control_plane: &ControlPlane| {
+        let events = "/api/v1/events?fieldSelector=involvedObject.name%3Dalpha,reason%3DClusterStatusUnknown";
+        let events = control_plane.object(events).await?["items"].take();
+        let mut cluster = control_plane.object(&format!("{CLUSTERS}/alpha")).await?;
+        match events.as_array().map(Vec::len) {
+            Some(1) => Ok((events, cluster["status"]["conditions"].take())),
+            _ => Err(events.to_string()),
+        }
+    };
+    let before = eventually("it is told", SLACK, async || told(&control_plane).await).await;
+    control_plane.kill();
+    control_plane.start_again().await;
+    throughout(
+        "nothing is told anew",
+        timings.monitor_grace * 2,
+        async || {
+            let now = told(&control_plane).await?;
+            (now == before)
+                .then_some(())
+                .ok_or_else(|| format!("{now:?} after {before:?}"))
+        },
+    )
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
