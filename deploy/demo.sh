@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Evenkeel on this machine: a control plane, three simulated member clusters in two regions, an agent for each, a
-# Deployment that goes where a policy sends it, and a hosted cluster in a simulated cloud. Needs cargo and kubectl, and
-# installs nothing.
+# Deployment that goes where a policy sends it, and a hosted cluster in a simulated cloud. Needs cargo, and installs
+# a C compiler and kubectl where they are missing.
 set -euo pipefail
 
 usage() {
@@ -54,13 +54,9 @@ if [ -n "$kubeconfig" ] && [ ${#contexts[@]} = 0 ]; then
 fi
 
 cd "$(dirname "$0")/.."
-missing=()
-[ -n "$bin" ] || command -v cargo >/dev/null || missing+=("cargo: a Rust toolchain, see https://rustup.rs")
-command -v kubectl >/dev/null || missing+=("kubectl: see https://kubernetes.io/docs/tasks/tools/")
-if [ ${#missing[@]} -gt 0 ]; then
-    printf 'demo.sh: missing %s\n' "${missing[@]}" >&2
-    exit 1
-fi
+source deploy/packages.sh
+[ -n "$bin" ] || need_compilers
+need_kubectl || { echo "demo.sh: missing kubectl: see https://kubernetes.io/docs/tasks/tools/" >&2; exit 1; }
 
 work=$(mktemp -d "${TMPDIR:-/tmp}/evenkeel-demo.XXXXXX")
 data_dir=${data_dir:-$work/data}
@@ -168,7 +164,7 @@ fi
 # Judged faster than by default, so that the demo need not be waited for.
 hub_timings=(--cluster-monitor-period=1s --cluster-monitor-grace-period=8s)
 agent_timings=(--cluster-status-update-frequency=2s --probe-timeout=1s --cluster-lease-duration=8s
-    --cluster-failure-threshold=4s --cluster-success-threshold=4s)
+    --cluster-failure-threshold=4s --cluster-success-threshold=4s --cluster-monitor-grace-period=8s)
 
 # Where hosted clusters live: a cloud of the demo's own, which the control plane asks every second.
 cloud_address=127.0.0.1:$(free_port)
@@ -349,11 +345,13 @@ if $once; then
     say "All of it as it should be."
     exit 0
 fi
+path=
+[ "$(command -v kubectl)" != "$programs/bin/kubectl" ] || path=" PATH=\$PATH:$programs/bin"
 cat <<USE
 
 Everything stays up until Ctrl-C. Try, in another terminal:
 
-  export KUBECONFIG=$data_dir/admin.kubeconfig
+  export KUBECONFIG=$data_dir/admin.kubeconfig$path
   kubectl get clusters -w
   kubectl describe cluster $last
   kubectl scale deployment web -n shop --replicas=5

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Three control planes on three members of etcd, all on this machine: to try what happens when one of them goes. Needs
-# cargo, or built programs, and kubectl; takes etcd from Debian's packages when it is not there.
+# cargo, or built programs, and installs what else is missing.
 set -euo pipefail
 
 usage() {
@@ -42,17 +42,11 @@ cd "$(dirname "$0")/.."
 say() { printf '\n\033[1m%s\033[0m\n' "$*"; }
 fail() { printf 'replicas.sh: %s\n' "$*" >&2; exit 1; }
 
-command -v kubectl >/dev/null || fail "missing kubectl: see https://kubernetes.io/docs/tasks/tools/"
-if ! command -v etcd >/dev/null; then
-    command -v apt-get >/dev/null && [ "$(id -u)" = 0 ] ||
-        fail "missing etcd: install it (Debian: apt-get install etcd-server), or run this as root"
-    say "Installing etcd-server"
-    apt-get update -qq
-    # The package starts a member of its own, which is not wanted here.
-    RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends etcd-server >/dev/null
-fi
+source deploy/packages.sh
+need_kubectl || fail "missing kubectl: see https://kubernetes.io/docs/tasks/tools/"
+need_etcd || fail "missing etcd: install it (Debian: apt-get install etcd-server etcd-client)"
 if [ -z "$bin" ]; then
-    command -v cargo >/dev/null || fail "missing cargo: a Rust toolchain, see https://rustup.rs; or give --bin-dir"
+    need_compilers
     say "Building ($profile)"
     cargo build --locked --profile "$profile" -p evenkeel-control-plane
     bin=${CARGO_TARGET_DIR:-$PWD/target}/$folder
