@@ -9,7 +9,8 @@ fn the_allocator_gives_back_what_is_freed() {
     let settings = settings.trim_end_matches('\0');
     for wanted in [
         "narenas:1",
-        "dirty_decay_ms:0",
+        "oversize_threshold:16384",
+        "dirty_decay_ms:1000",
         "muzzy_decay_ms:0",
         "lg_tcache_max:13",
         "tcache_nslots_small_max:1000",

@@ -46,3 +46,7 @@ mod verb;
 
 pub use object::encode::{attributes_of, encode};
 pub use server::{Check, Lane, LaneOf, Limits, Role, Route, Server, ServerBuilder, VersionInfo};
+
+/// Lists and watches go out in pieces of about so many bytes. It fits a frame of HTTP/2 and a record of TLS, and stays below the
+/// blocks for which allocators ask the system each time.
+pub const PIECE: usize = 14_000;

@@ -38,6 +38,8 @@ pub(super) fn server_config(
         .with_client_cert_verifier(verifier)
         .with_single_cert(serving.chain.clone(), serving.key.clone_key())?;
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    // A piece of an answer, with the heads of its frame and its record.
+    config.max_fragment_size = Some(evenkeel_api::PIECE + 32);
     // State of sessions is in the tickets, with the clients: nothing is kept here per connection that ended.
     config.ticketer = ticketer;
     config.session_storage = Arc::new(NoServerSessionStorage {});

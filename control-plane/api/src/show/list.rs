@@ -5,10 +5,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use evenkeel_store::Object;
 
-use crate::{kind::Kind, object::encode, verb::list::Page};
-
-/// How many bytes go out at once.
-const CHUNK: usize = 64 * 1024;
+use crate::{PIECE, kind::Kind, object::encode, verb::list::Page};
 
 /// The bytes of a list, in pieces that are made when they are asked for: a list that a slow client reads holds
 /// references to the objects, not a copy of them all.
@@ -20,8 +17,6 @@ pub(crate) struct ListBytes {
     /// `Some`: items of a custom kind, which carry version and kind, in this version. Items of a built-in kind do not.
     item_head: Option<String>,
     length: u64,
-    /// Used again when the last piece has been sent.
-    buffer: BytesMut,
 }
 
 impl ListBytes {
@@ -61,7 +56,6 @@ impl ListBytes {
             tail: Some(tail.into()),
             objects: page.objects.into_iter(),
             first: true,
-            buffer: BytesMut::new(),
             item_head,
         }
     }
@@ -73,26 +67,21 @@ impl ListBytes {
 
     /// The next piece.
     pub fn next_chunk(&mut self) -> Option<Bytes> {
-        let chunk = &mut self.buffer;
-        // With room for the object that makes it full.
-        chunk.reserve(
-            usize::try_from(self.length)
-                .unwrap_or(usize::MAX)
-                .min(CHUNK + CHUNK / 4),
-        );
+        let room = usize::try_from(self.length).map_or(PIECE, |length| length.min(PIECE));
+        let mut chunk = BytesMut::with_capacity(room);
         if let Some(head) = self.head.take() {
             chunk.put_slice(&head);
         }
-        while chunk.len() < CHUNK {
-            let Some(object) = self.objects.next() else {
+        while let Some(object) = self.objects.as_slice().first() {
+            if !chunk.is_empty() && chunk.len() + object.json.len() >= PIECE {
                 break;
-            };
-            chunk.reserve(object.json.len() + 1);
+            }
             if !self.first {
                 chunk.put_u8(b',');
             }
             self.first = false;
-            put_item(chunk, &object, self.item_head.as_deref());
+            put_item(&mut chunk, object, self.item_head.as_deref());
+            self.objects.next();
         }
         if self.objects.as_slice().is_empty()
             && let Some(tail) = self.tail.take()
@@ -100,7 +89,7 @@ impl ListBytes {
             chunk.put_slice(&tail);
         }
         self.length = self.length.saturating_sub(chunk.len() as u64);
-        (!chunk.is_empty()).then(|| chunk.split().freeze())
+        (!chunk.is_empty()).then(|| chunk.freeze())
     }
 
     /// All that is left, at once.

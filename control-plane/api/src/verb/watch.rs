@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use evenkeel_store::{Event, EventKind, Expired, Object, Revision, Scope, Store, Watch};
+use evenkeel_store::{Event, EventKind, Expired, Lagged, Object, Revision, Scope, Store, Watch};
 use futures::{FutureExt as _, Stream, future::BoxFuture, stream};
 use http::StatusCode;
 use serde_json::{Value, json};
@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Call, derive, looks::Looks, read, select::Selection};
 use crate::{
-    clock,
+    PIECE, clock,
     failure::Failure,
     kind::Kind,
     object::{encode, meta},
@@ -35,8 +35,8 @@ const MOST: u64 = 366 * 24 * 60 * 60;
 /// How long the store may take to come to where a watch begins. One that it does not come to is of another store: one that was
 /// lost, and restored or moved from an older state.
 const COMES: Duration = Duration::from_secs(10);
-/// Events that are ready go out together up to this many bytes.
-const TOGETHER: usize = 32 * 1024;
+/// What an event has more than its object, in bytes.
+const AROUND: usize = 40;
 
 /// How a watch begins.
 #[derive(Clone, Copy)]
@@ -202,7 +202,7 @@ impl State {
             Feed::End => return None,
         };
         let mut out = BytesMut::new();
-        while out.len() < TOGETHER {
+        while out.len() < PIECE / 2 {
             let Some(object) = live.initial.next() else {
                 break;
             };
@@ -257,17 +257,17 @@ impl State {
             match event {
                 Some(None) => return None,
                 Some(Some(first)) => {
-                    let mut next = Some(first);
-                    while let Some(event) = next {
+                    let (events, bytes) = gather(first, &mut live.watch);
+                    if self.selection.is_empty() {
+                        out.reserve(bytes);
+                    }
+                    for event in events {
                         let Ok(event) = event else {
                             // It was too slow, and some is lost: it has to begin anew.
                             Lines::lagged(&mut out);
                             return Some((out.freeze(), self));
                         };
                         self.take(&mut live, &mut out, &event);
-                        next = (out.len() < TOGETHER)
-                            .then(|| live.watch.next().now_or_never().flatten())
-                            .flatten();
                     }
                 }
                 None if Instant::now() >= self.ends => return None,
@@ -290,13 +290,27 @@ impl State {
     }
 }
 
+/// An event and those that are ready behind it, which go out together: about a [`PIECE`] at most. With their bytes.
+fn gather(first: Result<Event, Lagged>, watch: &mut Watch) -> (Vec<Result<Event, Lagged>>, usize) {
+    let (mut events, mut bytes, mut next) = (Vec::new(), 0, Some(first));
+    while let Some(event) = next {
+        let size = event.as_ref().map_or(0, |event| event.object.json.len()) + AROUND;
+        bytes += size;
+        events.push(event);
+        next = (bytes + size <= PIECE)
+            .then(|| watch.next().now_or_never().flatten())
+            .flatten();
+    }
+    (events, bytes)
+}
+
 impl State {
     /// What an event of the store means for the watcher.
     fn take(&self, live: &mut Live, out: &mut BytesMut, event: &Event) {
-        let kind = Arc::clone(&live.lines.kind);
-        match (derive::derivation(&kind), &mut live.looks) {
+        let kind = &live.lines.kind;
+        match (derive::derivation(kind), &mut live.looks) {
             (Some(derivation), Some(looks)) => {
-                for event in looks.note(derivation, &kind, event) {
+                for event in looks.note(derivation, kind, event) {
                     self.put(&mut live.lines, out, &event);
                 }
             }
@@ -363,7 +377,7 @@ impl Lines {
             Shape::Whole => {
                 let object = &encode::served(object, &self.kind);
                 let same = object.json.starts_with(self.head.as_bytes());
-                out.reserve(object.json.len() + 40);
+                out.reserve(object.json.len() + AROUND);
                 begin(out, type_);
                 if same {
                     out.put_slice(&object.json);
