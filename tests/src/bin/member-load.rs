@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, process::ExitCode, time::Duration};
 use clap::Parser;
 use evenkeel_shared::quantity::Quantity;
 use evenkeel_tests::{
+    bars::{Failed, Missed, conclude},
     fleet::{gauge::Gauge, objects},
     harness::{Agent, ControlPlane, Target, Timings, eventually, process::peak_resident},
     member::population::Population,
@@ -14,91 +15,120 @@ use serde_json::Value;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Joins an agent to a simulated member, compares its summary with sums over the member's own objects, and tells the
-/// agent's memory and processor.
+/// Joins agents to simulated members, compares their summaries with sums over the members' own objects, and tells the memory
+/// and processor of agents and control plane.
 #[derive(Parser)]
 #[command(version, about)]
 struct Flags {
-    /// How many nodes.
+    /// How many members.
+    #[arg(long, default_value_t = 1)]
+    members: usize,
+    /// How many nodes each has.
     #[arg(long, default_value_t = 5_000)]
     nodes: usize,
-    /// How many pods.
+    /// How many pods each has.
     #[arg(long, default_value_t = 150_000)]
     pods: usize,
-    /// The bar for the agent's resident memory, in megabytes: what it holds after the span that counts.
+    /// The bar for an agent's resident memory, in megabytes: what it holds after the span that counts.
     #[arg(long, default_value_t = 40.0)]
     resident: f64,
-    /// Time that counts, after the first summary.
+    /// The same for the control plane.
+    #[arg(long, default_value_t = 30.0)]
+    control_plane_resident: f64,
+    /// Time that counts, after the first summaries.
     #[arg(long, default_value = "1m", value_parser = humantime::parse_duration)]
     duration: Duration,
 }
 
-/// For the member to be populated and the agent to count it.
+/// For a member to be populated and its agent to count it.
 const PATIENCE: Duration = Duration::from_mins(5);
-const NAME: &str = "large";
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    match run(&Flags::parse()).await {
-        Ok(code) => code,
-        Err(error) => {
-            eprintln!("member-load: {error}");
-            ExitCode::FAILURE
-        }
-    }
+    conclude("member-load", run(&Flags::parse()).await)
 }
 
-async fn run(flags: &Flags) -> Result<ExitCode, Box<dyn std::error::Error>> {
-    let control_plane = ControlPlane::start_with(Timings::DEFAULT, &[]).await;
-    let target = Target::populated(
-        NAME,
-        Population {
+async fn run(flags: &Flags) -> Result<Missed, Failed> {
+    let mut control_plane = ControlPlane::start_with(Timings::DEFAULT, &[]).await;
+    let mut members = Vec::new();
+    for number in 0..flags.members {
+        members.push(Member::join(&control_plane, &format!("m{number}"), flags).await?);
+    }
+    let agents = members
+        .iter_mut()
+        .map(|member| ("agent", member.agent.process().pid(), flags.resident));
+    let own = control_plane.process().pid();
+    let programs = agents.chain([("control plane", own, flags.control_plane_resident)]);
+    let gauged: Vec<_> = programs
+        .map(|(what, pid, bar)| (what, pid, bar, Gauge::start(pid)))
+        .collect();
+    tokio::time::sleep(flags.duration).await;
+    let mut missed = Missed::new();
+    for (what, pid, bar, gauge) in gauged {
+        let cost = gauge.read();
+        let peak = peak_resident(pid).unwrap_or(0) as f64 / 1e6;
+        println!(
+            "{what}: {:.1} MB resident ({peak:.1} MB at most since its start), {:.3} cores",
+            cost.resident_megabytes, cost.cores
+        );
+        if cost.resident_megabytes > bar {
+            missed.push(format!("{what}: the bar is {bar} MB"));
+        }
+    }
+    for member in &members {
+        member.is_counted(&control_plane).await?;
+    }
+    Ok(missed)
+}
+
+struct Member {
+    /// Of its Cluster.
+    path: String,
+    expected: Sums,
+    agent: Agent,
+    _target: Target,
+}
+
+impl Member {
+    async fn join(control_plane: &ControlPlane, name: &str, flags: &Flags) -> Result<Self, Failed> {
+        let population = Population {
             nodes: flags.nodes,
             regions: vec!["eu-west-1".into(), "eu-north-1".into()],
             zones_per_region: 3,
             pods: flags.pods,
-        },
-    )
-    .await;
-    let expected = expected(&target).await?;
-    let mut agent = Agent::join(&control_plane, &target);
-    let path = format!("{}/{NAME}", objects::CLUSTERS);
-    let started = tokio::time::Instant::now();
-    eventually("the summary is that of the member", PATIENCE, async || {
-        let cluster = control_plane.object(&path).await?;
-        compare(&cluster["status"], &expected)
-    })
-    .await;
-    println!(
-        "{} nodes and {} pods counted right {:.1} s after the agent's start",
-        flags.nodes,
-        flags.pods,
-        started.elapsed().as_secs_f64()
-    );
-    let pid = agent.process().pid();
-    let gauge = Gauge::start(pid);
-    tokio::time::sleep(flags.duration).await;
-    let cost = gauge.read();
-    let peak = peak_resident(pid).unwrap_or(0) as f64 / 1e6;
-    println!(
-        "agent: {:.1} MB resident ({peak:.1} MB at most since its start), {:.3} cores",
-        cost.resident_megabytes, cost.cores
-    );
-    let cluster = control_plane.object(&path).await?;
-    compare(&cluster["status"], &expected)?;
-    Ok(if cost.resident_megabytes <= flags.resident {
-        ExitCode::SUCCESS
-    } else {
-        println!("MISSED: the bar is {} MB", flags.resident);
-        ExitCode::FAILURE
-    })
+        };
+        let target = Target::populated(name, population).await;
+        let member = Self {
+            path: format!("{}/{name}", objects::CLUSTERS),
+            expected: expected(&target).await?,
+            agent: Agent::join(control_plane, &target),
+            _target: target,
+        };
+        let started = tokio::time::Instant::now();
+        eventually("the summary is that of the member", PATIENCE, async || {
+            member.is_counted(control_plane).await
+        })
+        .await;
+        println!(
+            "{} nodes and {} pods counted right {:.1} s after the agent's start",
+            flags.nodes,
+            flags.pods,
+            started.elapsed().as_secs_f64()
+        );
+        Ok(member)
+    }
+
+    async fn is_counted(&self, control_plane: &ControlPlane) -> Result<(), String> {
+        let cluster = control_plane.object(&self.path).await?;
+        compare(&cluster["status"], &self.expected)
+    }
 }
 
 /// Sums by place in the status, in thousandths of what the quantities say.
 type Sums = BTreeMap<&'static str, i128>;
 
 /// What the summary is to say: sums over the member's lists, page by page.
-async fn expected(target: &Target) -> Result<Sums, Box<dyn std::error::Error>> {
+async fn expected(target: &Target) -> Result<Sums, Failed> {
     let mut sums = Sums::new();
     let mut add = |place, value: i128| *sums.entry(place).or_default() += value;
     pages(target, "/api/v1/nodes", |node| {
@@ -134,7 +164,7 @@ async fn pages(
     target: &Target,
     path: &str,
     mut each: impl FnMut(&Value) -> Result<(), String>,
-) -> Result<(), Box<dyn std::error::Error>> {
+) -> Result<(), Failed> {
     let mut token = String::new();
     loop {
         let request =

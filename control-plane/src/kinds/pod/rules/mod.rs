@@ -172,7 +172,7 @@ pub fn matches(selector: &Value, template: &Value) -> Option<bool> {
     if selector.is_null() {
         return Some(false);
     }
-    let selector = serde_json::from_value(selector.clone()).ok()?;
+    let selector = serde::Deserialize::deserialize(selector).ok()?;
     let selector = LabelSelector::of(&selector).ok()?;
     let none = Map::new();
     let labels = template["metadata"]["labels"].as_object().unwrap_or(&none);
