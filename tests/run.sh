@@ -54,7 +54,7 @@ licences() {
         loud "no cargo-deny, and it cannot be installed: licences, bans and advisories are NOT checked"
         return
     fi
-    cargo deny --all-features check licenses bans sources
+    cargo deny --all-features check --hide-inclusion-graph licenses bans sources
     cargo deny --all-features check advisories || loud "advisories could not be checked, or there are some: see above"
 }
 
