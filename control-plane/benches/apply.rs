@@ -1,7 +1,8 @@
 //! Server-side apply of a Deployment through the whole handler, with the defaults, rules and warnings of its kind; without
 //! sockets, access rules and disk.
 //!
-//! `cargo bench -p evenkeel-control-plane --bench apply`
+//! `cargo bench -p evenkeel-control-plane --bench apply --profile release`: as the program is built. The lighter linking of
+//! benches takes a third longer for it.
 
 use std::sync::Arc;
 
