@@ -30,7 +30,7 @@ spec:
         operator: In
         values: ["system-cluster-critical"]
 ---
-# What every agent needs, whatever it delivers: the member's health, its size, and what it serves.
+# What every agent needs, whatever it delivers: the member's health, size and APIs, its autoscalers, and why pods do not run.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -41,6 +41,12 @@ rules:
   - apiGroups: [""]
     resources: ["nodes", "pods"]
     verbs: ["get", "list", "watch"]
+  - apiGroups: [""]
+    resources: ["events"]
+    verbs: ["list"]
+  - apiGroups: ["autoscaling"]
+    resources: ["horizontalpodautoscalers"]
+    verbs: ["list", "watch"]
   - apiGroups: [""]
     resources: ["namespaces"]
     resourceNames: ["kube-system"]
@@ -60,7 +66,8 @@ subjects:
     namespace: evenkeel-system
 ---
 # What it may bring to the member: any kind, because policies may name any kind. That makes it as good as an administrator of
-# the member. To allow less, replace the rules of this role (deploy/agent.md has one for applications only).
+# the member, so it may also place any RBAC (escalate, bind). To allow less, replace the rules of this role
+# (deploy/agent.md has one for applications only).
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -68,7 +75,7 @@ metadata:
 rules:
   - apiGroups: ["*"]
     resources: ["*"]
-    verbs: ["get", "list", "watch", "create", "patch", "delete"]
+    verbs: ["get", "list", "watch", "create", "update", "patch", "delete", "deletecollection", "escalate", "bind"]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

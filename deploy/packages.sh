@@ -76,3 +76,19 @@ need_kubectl() {
 need_etcd() {
     command -v etcd >/dev/null && command -v etcdctl >/dev/null || RUNLEVEL=1 apt etcd-server etcd-client
 }
+
+# A real control plane for members: from PATH, or else from conda-forge.
+need_kubernetes() {
+    local program
+    need_etcd || return 1
+    command -v kube-apiserver >/dev/null && command -v kube-controller-manager >/dev/null && command -v kube-scheduler >/dev/null && return
+    # Debian has micromamba from version 13 on.
+    command -v micromamba >/dev/null || apt micromamba || {
+        loud "install micromamba, or put kube-apiserver, kube-controller-manager and kube-scheduler on PATH"
+        return 1
+    }
+    conda kube-apiserver kubernetes-server=1.34 || return 1
+    for program in kube-controller-manager kube-scheduler; do
+        ln -sf "$programs/kube-apiserver/bin/$program" "$programs/bin/$program"
+    done
+}

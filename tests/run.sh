@@ -1,9 +1,11 @@
 #!/usr/bin/env bash
-# All checks: format, lints, licences, unit, property, vector and end-to-end tests, a brief fuzz pass, the demo.
-# Installs what the tests need and this machine lacks. Ends with the time that each stage took.
+# Runs the checks and installs what they need. Ends with the time of each stage and the count of tests.
 #
-#   ./tests/run.sh            everything
-#   ./tests/run.sh STAGE…     some stages: format lint licences build clients test moto fuzz demo
+#   ./tests/run.sh            format, lints, licences, unit, property and end-to-end tests, and the demo; CI runs this
+#   ./tests/run.sh --full     also moto, libFuzzer, long schedule runs, and the demo on real members
+#   ./tests/run.sh STAGE…     some stages: format licences build clients test lint demo; moto fuzz schedules real-demo
+#
+# A test that cannot run on this machine is listed as skipped. With CI=true a missing program fails the run.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source deploy/packages.sh
@@ -13,9 +15,16 @@ export RUST_BACKTRACE=1
 stages=()
 times=()
 work=$(mktemp -d)
+target=${CARGO_TARGET_DIR:-target}
+members=()
+linter=
+passed=0 failed=0
+skipped=()
 
 finish() {
     local code=$?
+    stop_members
+    [ -z "$linter" ] || kill "$linter" 2>/dev/null || true
     rm -rf "$work"
     printf '\n'
     for index in "${!stages[@]}"; do
@@ -23,24 +32,55 @@ finish() {
     done
     [ "$code" = 0 ] || printf '%-10s FAILED\n' "${current:-start}"
     printf '%-10s %5d s\n' total "$SECONDS"
+    [ ${#skipped[@]} = 0 ] || printf 'skipped: %s\n' "${skipped[@]}"
+    printf '%d passed, %d failed, %d skipped\n' "$passed" "$failed" ${#skipped[@]}
 }
 trap finish EXIT
 
 say() { printf '\n==> %s\n' "$*"; }
 
+# missing PROGRAM: fails the run in CI. Elsewhere the tests that need the program skip themselves.
+missing() {
+    loud "$1 is missing and cannot be installed"
+    [ "${CI:-}" != true ] || exit 1
+}
+
+# skip_stage PROGRAM: lists the current stage as skipped.
+skip_stage() {
+    missing "$1"
+    skipped+=("the stage $current: missing program: $1")
+}
+
 need() {
     need_compilers
     command -v curl >/dev/null || apt curl || true
-    command -v python3 >/dev/null || apt python3 || true
-    need_etcd || loud "no etcd: the tests of the store's engine on it are SKIPPED"
-    command -v ip >/dev/null || apt iproute2 || loud "no ip: the tests that cut networks are SKIPPED"
-    command -v faketime >/dev/null || apt faketime || loud "no faketime: the test that sets clocks is SKIPPED"
-    need_kubectl || loud "no kubectl: the tests that need it are SKIPPED"
+    command -v python3 >/dev/null || apt python3 || missing python3
+    need_etcd || missing etcd
+    command -v ip >/dev/null || apt iproute2 || missing ip
+    command -v faketime >/dev/null || apt faketime || missing faketime
+    need_kubectl || missing kubectl
+    need_kubernetes || missing kube-apiserver
+    cargo nextest --version >/dev/null 2>&1 || conda cargo-nextest cargo-nextest || true
 }
 
 format() { cargo fmt --all --check; }
 
-lint() { cargo clippy --locked --workspace --all-targets -- -D warnings; }
+clippy=(cargo clippy --locked --workspace --all-targets --all-features -- -D warnings)
+
+# The end-to-end tests mostly wait, so clippy runs beside them on the processor time that they leave.
+start_linter() {
+    nice -n 19 "${clippy[@]}" >"$work/lint.log" 2>&1 &
+    linter=$!
+}
+
+lint() {
+    local code=0
+    [ -n "$linter" ] || { "${clippy[@]}"; return; }
+    wait "$linter" || code=$?
+    linter=
+    grep -vE '^ +(Checking|Compiling) ' "$work/lint.log" || true
+    return "$code"
+}
 
 # tool NAME: sees to it that `cargo NAME` is there. Its speed does not matter, and that of its build does.
 tool() {
@@ -51,7 +91,7 @@ licences() {
     # Ready-made where it can be had: building it takes minutes.
     cargo deny --version >/dev/null 2>&1 || conda cargo-deny cargo-deny || true
     if ! tool deny; then
-        loud "no cargo-deny, and it cannot be installed: licences, bans and advisories are NOT checked"
+        skip_stage cargo-deny
         return
     fi
     cargo deny --all-features check --hide-inclusion-graph licenses bans sources
@@ -63,11 +103,11 @@ build() { cargo build --locked --workspace --bins --tests; }
 
 # The clients that others made, in pinned versions, below the target directory: the end-to-end tests look there.
 clients() {
-    local folder=${CARGO_TARGET_DIR:-target}/clients
+    local folder=$target/clients
     mkdir -p "$folder"
-    python_client "$folder/python" || loud "the Python client cannot be installed: its test is SKIPPED"
-    javascript_client "$folder/javascript" || loud "the JavaScript client cannot be installed: its test is SKIPPED"
-    helm_client "$folder/helm" || loud "helm cannot be installed: its test is SKIPPED"
+    python_client "$folder/python" || missing "the Python client"
+    javascript_client "$folder/javascript" || missing "the JavaScript client"
+    helm_client "$folder/helm" || missing helm
 }
 
 helm_client() {
@@ -99,31 +139,85 @@ javascript_client() {
     return 1
 }
 
-run_tests() {
-    if cargo nextest --version >/dev/null 2>&1; then
-        cargo nextest run --locked --workspace
-        cargo test --locked --workspace --doc
-    else
-        # One end-to-end test starts several programs: two tests at a time.
-        cargo test --locked --workspace -- --test-threads=2
+# Starts the two real members that the delivery tests share.
+start_members() {
+    local index end=$((SECONDS + 240))
+    command -v kube-apiserver >/dev/null || return 0
+    for index in 0 1; do
+        "$target/debug/simulate" member --real --name "member-$index" --kubeconfig "$work/$index.kubeconfig" &
+        members+=($!)
+    done
+    until [ -s "$work/0.kubeconfig" ] && [ -s "$work/1.kubeconfig" ]; do
+        if ! kill -0 "${members[0]}" || ! kill -0 "${members[1]}" || [ $SECONDS -gt $end ]; then
+            loud "the real members did not start"
+            return 1
+        fi
+        sleep 0.5
+    done
+    export EVENKEEL_TEST_MEMBERS=$work
+}
+
+stop_members() {
+    [ ${#members[@]} != 0 ] || return 0
+    kill "${members[@]}" 2>/dev/null || true
+    wait "${members[@]}" || true
+    members=()
+}
+
+# counted COMMAND…: runs tests, and adds them to the counts. A test that cannot run panics with "SKIPPED: REASON", so the runner
+# shows it as failed. It is moved from the failures to the skipped tests here.
+counted() {
+    local code=0 passes failures skips
+    "$@" 2>&1 | tee "$work/tests.log" || code=$?
+    mapfile -t skips < <(awk -F"'" '/thread .* panicked at/ { test = $2; next }
+        test && sub(/^ *SKIPPED: /, "") { print test ": " $0 } { test = "" }' "$work/tests.log" | sort -u)
+    if [ "${CI:-}" = true ]; then
+        mapfile -t skips < <(printf '%s\n' "${skips[@]}" | grep -v -e ': missing program: ' -e '^$' || true)
     fi
+    read -r passes failures < <(awk '/^ +Summary |^test result: / { for (i = 2; i <= NF; i++) {
+        if ($i ~ /^passed/) passes += $(i - 1); if ($i ~ /^(failed|timed)/) failures += $(i - 1) } }
+        END { print passes + 0, failures + 0 }' "$work/tests.log")
+    skipped+=("${skips[@]}")
+    passed=$((passed + passes))
+    failed=$((failed + failures - ${#skips[@]}))
+    [ "$code" = 0 ] || { [ "$failures" != 0 ] && [ "$failures" = ${#skips[@]} ]; }
+}
+
+run_tests() {
+    build
+    counted cargo test --locked --workspace --doc
+    start_members
+    if cargo nextest --version >/dev/null 2>&1; then
+        # From these lists nextest runs without cargo, whose lock the linter holds.
+        cargo metadata --locked --format-version 1 >"$work/cargo.json"
+        cargo nextest list --locked --workspace --list-type binaries-only --message-format json >"$work/binaries.json"
+        [[ " ${chosen[*]} " != *" lint "* ]] || start_linter
+        counted cargo nextest run --cargo-metadata "$work/cargo.json" --binaries-metadata "$work/binaries.json"
+    else
+        counted cargo test --locked --workspace --tests --no-fail-fast -- --test-threads=3
+    fi
+    stop_members
+}
+
+schedules() {
+    EVENKEEL_SCHEDULES=5000 counted cargo test --locked --workspace --test integration -- failover::schedules:: model::
 }
 
 # The loop over an emulator of EKS that others wrote, in a folder of its own. Its version is the one whose answers are
 # among the recordings.
 moto() {
-    local folder=${CARGO_TARGET_DIR:-target}/moto version=5.2.5
+    local folder=$target/moto version=5.2.5
     if ! [ -e "$folder/$version" ]; then
         say "moto is not here: taking it from PyPI"
         if ! { python3 -m venv "$folder" && "$folder/bin/pip" install -q "moto[server,eks,ec2,sts]==$version"; }; then
             rm -rf "$folder"
-            loud "moto cannot be installed: the test over it is SKIPPED"
+            skip_stage moto
             return
         fi
         touch "$folder/$version"
     fi
     EVENKEEL_MOTO_SERVER=$(realpath "$folder/bin/moto_server") \
-        cargo test --locked --workspace --test hosted -- --ignored
+        counted cargo test --locked --workspace --test integration -- --ignored hosted::moto::
 }
 
 # The parsers that face the network, by libFuzzer for a minute each. Without a sanitizer: they have no unsafe code, and it would
@@ -131,7 +225,7 @@ moto() {
 fuzz() {
     command -v c++ >/dev/null || apt g++ || true
     if ! tool fuzz; then
-        loud "no cargo-fuzz, and it cannot be installed: the fuzz targets run as property tests only"
+        skip_stage cargo-fuzz
         return
     fi
     fuzzer build
@@ -159,12 +253,14 @@ fuzz_one() {
 }
 
 demo() {
-    if ! command -v kubectl >/dev/null; then
-        loud "no kubectl: the demo is SKIPPED"
-        return
-    fi
+    command -v kubectl >/dev/null || { skip_stage kubectl; return; }
     build
-    ./deploy/demo.sh --once --bin-dir "${CARGO_TARGET_DIR:-target}/debug"
+    ./deploy/demo.sh --once --bin-dir "$target/debug" "$@"
+}
+
+real_demo() {
+    command -v kube-apiserver >/dev/null || { skip_stage kube-apiserver; return; }
+    demo --real-members
 }
 
 stage() {
@@ -177,15 +273,23 @@ stage() {
     times+=($((SECONDS - start)))
 }
 
-all=(format lint licences build clients test moto fuzz demo)
+default=(format licences build clients test lint demo)
+all=("${default[@]}" real-demo moto schedules fuzz)
+case $* in
+    "") chosen=("${default[@]}") ;;
+    --full) chosen=("${all[@]}") ;;
+    *) chosen=("$@") ;;
+esac
+for name in "${chosen[@]}"; do
+    if [[ " ${all[*]} " != *" $name "* ]]; then
+        loud "no such stage: $name (there are ${all[*]}; --full runs all)"
+        exit 2
+    fi
+done
 need
-for name in "${@:-${all[@]}}"; do
+for name in "${chosen[@]}"; do
     case $name in
-        format | lint | licences | build | clients | moto | fuzz | demo) stage "$name" "$name" ;;
         test) stage test run_tests ;;
-        *)
-            loud "no such stage: $name (there are ${all[*]})"
-            exit 2
-            ;;
+        *) stage "$name" "${name/-/_}" ;;
     esac
 done

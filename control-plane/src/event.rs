@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use evenkeel_api::{failure::Failure, kind::Kind, local::Client};
-use evenkeel_shared::condition;
+use evenkeel_shared::{condition, names};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
@@ -33,10 +33,12 @@ impl Note<'_> {
     /// The name of its Event, the same for each repetition.
     pub fn event_name(&self) -> String {
         let key = format!("{}/{}", self.uid, self.key);
-        let hash = key.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
-            (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-        });
-        format!("{}.{hash:016x}", self.name)
+        let hash = names::fnv1a_64(key.as_bytes());
+        let name = format!("{}.{hash:016x}", self.name);
+        if names::is_valid(&name) {
+            return name;
+        }
+        format!("{}.{hash:016x}", names::sanitized(self.name))
     }
 
     /// The Event as it is to be, given the one that stands.

@@ -7,6 +7,7 @@
 //! - [`liveness`]: which clusters are alive
 //! - [`cli`]: the command line; [`assembly`]: putting the parts together
 //! - [`access`]: fixed rules of agents and newcomers
+//! - [`admission`]: deletion protection, and warnings about policies
 //! - [`enrol`]: how a member joins
 //! - [`clusters`]: what comes and goes with a cluster
 //! - [`propagation`]: from templates and policies to Works, and their status back
@@ -18,6 +19,7 @@
 //! - [`audit`], [`backup`], [`event`], [`expiry`], [`lock`], [`log`], [`metrics`]: smaller duties
 
 pub mod access;
+pub mod admission;
 pub mod assembly;
 pub mod audit;
 pub mod backup;

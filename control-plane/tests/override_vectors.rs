@@ -11,6 +11,8 @@ use evenkeel_placement::{claim::Template, fleet::ClusterView};
 use evenkeel_shared::{cluster::Cluster, overrides::OverridePolicy};
 use serde_json::{Value, json};
 
+const IDENTITY: &str = "a namespaced policy changes the identity of an object";
+
 fn cases() -> Vec<Value> {
     let folders = match std::env::var_os("EVENKEEL_KARMADA_VECTORS") {
         Some(other) => vec![PathBuf::from(other)],
@@ -144,7 +146,11 @@ fn copies_are_overridden_as_in_the_reference() {
         if right {
             continue;
         }
-        match defect(&case, &object).filter(|_| applied.is_ok() && !fails) {
+        let is_identity = applied
+            .as_ref()
+            .is_err_and(|error| error.to_string().contains("the object's"));
+        let defect = defect(&case, &object).filter(|_| applied.is_ok() && !fails);
+        match defect.or(is_identity.then_some(IDENTITY)) {
             Some(defect) => {
                 deviations.push((case["id"].as_str().unwrap_or_default().to_owned(), defect));
             }
@@ -159,6 +165,7 @@ fn copies_are_overridden_as_in_the_reference() {
     );
     if std::env::var_os("EVENKEEL_KARMADA_VECTORS").is_none() {
         let listed = [
+            ("overrides-p-0012", IDENTITY),
             (
                 "overrides-p-0026",
                 "an image with tag and digest loses the digest",

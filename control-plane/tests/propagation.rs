@@ -8,7 +8,7 @@ use evenkeel_control_plane::propagation::{
     decide::{Action, Priority, Snapshot, explained, plan},
     explain,
     known::Known,
-    overrides,
+    lazy, overrides,
     template::Facts,
 };
 use evenkeel_placement::fleet::{ClusterView, Resources};
@@ -446,11 +446,14 @@ fn a_template_that_is_made_anew_is_not_the_old_one() {
         world.template.as_mut().unwrap()["metadata"]["uid"] = json!(uid);
         world.settle();
     };
-    // A policy that claims the new one, too, has it in the old one's place.
+    // The old objects are deleted, as after a slower recreation: a Job has to run again, and immutable fields may differ.
     anew(&mut world, "t-2");
     let binding = world.binding.as_ref().unwrap();
     assert_eq!(binding.spec.resource.uid, "t-2");
     let is_going = |work: &Work| work.metadata.deletion_timestamp.is_some();
+    assert!(world.works.values().all(is_going));
+    world.agents();
+    world.settle();
     assert!(world.works.len() == 2 && !world.works.values().any(is_going));
 
     world.claim = None;
@@ -755,7 +758,7 @@ fn a_lazy_policy_takes_effect_with_the_next_change_of_the_template() {
         let mut claim = policy;
         let template = Facts::of(world.template.as_ref().unwrap());
         if let Some(standing) = &world.binding {
-            binding::defer(&mut claim, &template, standing);
+            lazy::defer(&mut claim, world.template.as_ref(), &template, standing);
         }
         world.claim = Some(claim);
         world.settle();
@@ -782,7 +785,7 @@ fn a_lazy_policy_takes_effect_with_the_next_change_of_the_template() {
         ["m1"],
         "and stays so"
     );
-    world.template = Some(deployment(2));
+    world.template.as_mut().unwrap()["metadata"]["labels"]["edit"] = json!("one");
     assert_eq!(follow(&mut world, named("m2", true)), ["m2"]);
     assert_eq!(
         follow(&mut world, named("m3", false)),
@@ -1117,8 +1120,7 @@ fn what_is_needed_goes_along_and_leaves_with_the_last_that_needs_it() {
     binding.spec.clusters.clear();
     binding.spec.placement = None;
     world.settle();
-    let going = world.binding.as_ref().unwrap();
-    assert!(going.metadata.deletion_timestamp.is_some());
+    assert_eq!(world.binding, None);
 }
 
 #[test]

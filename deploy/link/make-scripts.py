@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Writes the linker scripts beside it: the functions that idle programs run, as valgrind sees them. build.rs says what for.
 
-    CARGO_PROFILE_RELEASE_STRIP=false cargo build --release --bins
+    CARGO_PROFILE_RELEASE_STRIP=false cargo build --release --bins --features evenkeel-tests/load
     deploy/link/make-scripts.py target/release
 
 It is worth doing again when `member-load` finds a program near its bar.

@@ -22,6 +22,7 @@ pub mod field;
 pub mod health;
 pub mod hosted;
 pub mod identity;
+pub mod job;
 pub mod names;
 pub mod overrides;
 pub mod placement;

@@ -19,6 +19,9 @@ pub fn cluster_of_namespace(namespace: &str) -> Option<&str> {
         .filter(|cluster| !cluster.is_empty())
 }
 
+/// The namespace of the agent's identity and service account in a member.
+pub const AGENT_NAMESPACE: &str = "evenkeel-system";
+
 /// Whether templates in this namespace are never propagated.
 pub fn is_reserved_namespace(namespace: &str) -> bool {
     namespace == SYSTEM_NAMESPACE
@@ -51,6 +54,39 @@ pub fn binding_reference_key(namespace: &str, name: &str) -> String {
     }
 }
 
+/// Returns whether a derived name is a valid name for a binding, a Work or an Event.
+pub fn is_valid(name: &str) -> bool {
+    crate::syntax::subdomain(name).is_empty()
+}
+
+/// Returns a valid name that is unique to one template. Its binding and Works get it where Karmada's name is invalid or
+/// belongs to another template.
+pub fn unique_name(group: &str, kind: &str, namespace: &str, name: &str) -> String {
+    let identity = format!("{group}/{kind}/{namespace}/{name}");
+    let stem = sanitized(&format!("{name}-{kind}"));
+    format!("{stem}-{:016x}", fnv1a_64(identity.as_bytes()))
+}
+
+/// Reduces any text to the valid start of a name, short enough for a label value after a hash is appended.
+pub fn sanitized(text: &str) -> String {
+    const LONGEST: usize = 44;
+    let words = text.split(|letter: char| !letter.is_ascii_alphanumeric());
+    let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
+    let mut stem = words.join("-").to_ascii_lowercase();
+    stem.truncate(LONGEST);
+    match stem.trim_end_matches('-') {
+        "" => "object".to_owned(),
+        stem => stem.to_owned(),
+    }
+}
+
+/// The 64-bit FNV-1a hash.
+pub fn fnv1a_64(bytes: &[u8]) -> u64 {
+    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
+    })
+}
+
 /// RBAC names hold colons and capitals, which most names may not.
 fn plain(name: &str) -> String {
     name.replace(':', ".").to_lowercase()
@@ -71,4 +107,21 @@ fn digest(key: &str) -> String {
         .bytes()
         .map(|digit| char::from(ALPHABET[usize::from(digit) % ALPHABET.len()]))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn unique_names_are_valid_and_differ(name in "\\PC{1,300}", other in "[a-zA-Z:._]{1,4}") {
+            let derived = unique_name("g", "Role", "n", &name);
+            prop_assert!(is_valid(&derived) && derived.len() <= 63, "{derived}");
+            prop_assert_ne!(&derived, &unique_name("g", "Role", "n", &format!("{name}{other}")));
+            prop_assert_ne!(&derived, &unique_name("h", "Role", "n", &name));
+        }
+    }
 }

@@ -16,7 +16,7 @@ pub const WORK_ID_LABEL: &str = "work.karmada.io/permanent-id";
 pub const POLICY_ID_LABEL: &str = "propagationpolicy.karmada.io/permanent-id";
 /// The same of a cluster-wide policy.
 pub const CLUSTER_POLICY_ID_LABEL: &str = "clusterpropagationpolicy.karmada.io/permanent-id";
-/// Asks agents and controllers to leave a deleted resource in the members.
+/// With the value `Always`, the control plane rejects the deletion of the object.
 pub const DELETION_PROTECTED_LABEL: &str = "resourcetemplate.karmada.io/deletion-protected";
 
 // Annotations.
@@ -39,6 +39,8 @@ pub const WORK_NAMESPACE_ANNOTATION: &str = "work.karmada.io/namespace";
 pub const WORK_NAME_ANNOTATION: &str = "work.karmada.io/name";
 /// On an object in a member: the uid of the Work that placed it, and the Work's revision at that time.
 pub const PLACED_BY_ANNOTATION: &str = "work.evenkeel.io/placed-by";
+/// On a PersistentVolumeClaim, PersistentVolume or CRD that an agent released: the uid of its template.
+pub const RELEASED_FROM_ANNOTATION: &str = "work.evenkeel.io/released-from";
 /// `overwrite` or `abort`: what is done about an object that is already there.
 pub const CONFLICT_RESOLUTION_ANNOTATION: &str = "work.karmada.io/conflict-resolution";
 /// The value of [`CONFLICT_RESOLUTION_ANNOTATION`] that takes over.
@@ -130,6 +132,10 @@ pub const DISPATCHING: &str = "Dispatching";
 pub const REASON_DISPATCHING: &str = "Dispatching";
 /// Dispatching False: held.
 pub const REASON_SUSPEND_DISPATCHING: &str = "SuspendDispatching";
+/// On a Work and its binding, only while it is True: pods of the workload do not run. The reason is the member's.
+pub const DEGRADED: &str = "Degraded";
+/// On a Work that is being deleted: the agent left its object in the member to protect data.
+pub const RELEASED: &str = "Released";
 
 // Conditions and reasons of bindings.
 

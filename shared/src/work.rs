@@ -3,11 +3,30 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde_json::Value;
 
-use crate::wire::{object, wire, words};
+use crate::{
+    condition, stamps,
+    wire::{object, wire, words},
+};
 
 object! {
     /// Manifests for one member, and what became of them.
     Work, "works" in "work.karmada.io" / "v1alpha1", NamespaceResourceScope, WorkSpec, WorkStatus
+}
+
+impl Work {
+    /// Returns a condition unless it describes an earlier generation of the Work. A condition without `observedGeneration`
+    /// counts as current, because Karmada's agent and older Evenkeel agents do not set the field.
+    pub fn current_condition(&self, type_: &str) -> Option<&Condition> {
+        let found = condition::find(&self.status.as_ref()?.conditions, type_)?;
+        let observed = found.observed_generation;
+        (observed.is_none() || observed == self.metadata.generation).then_some(found)
+    }
+
+    /// Returns whether the agent has applied the current generation of the Work.
+    pub fn is_applied(&self) -> bool {
+        self.current_condition(stamps::APPLIED)
+            .is_some_and(|applied| applied.status == "True")
+    }
 }
 
 words! {

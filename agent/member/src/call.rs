@@ -177,6 +177,21 @@ impl Caller {
         self.send(Method::PATCH, &path, kind, encode(body)?).await
     }
 
+    /// Returns the object that a server-side apply would store, and stores nothing.
+    pub(crate) async fn dry_run_apply<B: Serialize, T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &B,
+        force: bool,
+    ) -> Result<T, Failure> {
+        let path = format!(
+            "{path}?fieldManager={}&force={force}&dryRun=All",
+            evenkeel_shared::stamps::AGENT_MANAGER
+        );
+        let kind = "application/apply-patch+yaml";
+        self.send(Method::PATCH, &path, kind, encode(body)?).await
+    }
+
     /// Deletes, with what it owns, in the background. Something that is gone already counts as deleted.
     pub async fn delete<B: Serialize>(&self, path: &str, options: &B) -> Result<(), Failure> {
         let answer: Result<serde::de::IgnoredAny, Failure> = self

@@ -14,8 +14,6 @@ use http_body_util::{BodyExt as _, Full};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-mod small;
-
 /// Must be nowhere.
 const MARK: &str = "m4rk3d-c0nt3nt";
 
@@ -52,9 +50,9 @@ fn start(level: Level) -> (Arc<Server>, Arc<Lines>) {
         };
         (format!("token-of-{name}"), user)
     }));
-    let server = small::builder()
+    let server = crate::small::builder()
         .authenticator(Arc::new(tokens))
-        .authorizer(Arc::new(small::AllowAll))
+        .authorizer(Arc::new(crate::small::AllowAll))
         .audit(Audit {
             level,
             confidential: &[("", "configmaps")],

@@ -15,20 +15,18 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-mod small;
-
 /// Nothing here takes longer than this.
 const DEADLINE: Duration = Duration::from_secs(20);
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const GADGETS: &str = "/apis/example.org/v1/namespaces/a/gadgets";
 
 fn server(store: &Store) -> Arc<Server> {
-    let registry = Arc::new(Registry::new(small::kinds()));
+    let registry = Arc::new(Registry::new(crate::small::kinds()));
     registry.register([definition::kind(None)]);
     let namespaces = registry.table().kinds[0].resource();
     Server::builder(store.clone(), registry)
         .namespaces(namespaces)
-        .authorizer(Arc::new(small::AllowAll))
+        .authorizer(Arc::new(crate::small::AllowAll))
         .build()
 }
 
@@ -93,7 +91,7 @@ fn gadget(name: &str, spec: &Value) -> Value {
 
 #[tokio::test]
 async fn a_definition_makes_a_kind_that_lasts_until_it_is_deleted() {
-    let attributes = attributes_of(Arc::new(Registry::new(small::kinds())));
+    let attributes = attributes_of(Arc::new(Registry::new(crate::small::kinds())));
     let store = Store::in_memory(StoreOptions::new(attributes));
     let first = server(&store);
     let stop = CancellationToken::new();
@@ -179,7 +177,7 @@ async fn a_definition_makes_a_kind_that_lasts_until_it_is_deleted() {
 
 #[tokio::test]
 async fn what_is_wrong_with_a_definition_is_named() {
-    let attributes = attributes_of(Arc::new(Registry::new(small::kinds())));
+    let attributes = attributes_of(Arc::new(Registry::new(crate::small::kinds())));
     let server = server(&Store::in_memory(StoreOptions::new(attributes)));
     let with = |pointer: &str, value: Value| {
         let mut definition = gadgets(10);
@@ -266,7 +264,7 @@ async fn what_is_wrong_with_a_definition_is_named() {
 
 /// A server with gadgets whose spec has this schema.
 async fn with_spec(schema: Value) -> Arc<Server> {
-    let attributes = attributes_of(Arc::new(Registry::new(small::kinds())));
+    let attributes = attributes_of(Arc::new(Registry::new(crate::small::kinds())));
     let server = server(&Store::in_memory(StoreOptions::new(attributes)));
     tokio::spawn(
         Definitions::load(&server)

@@ -14,8 +14,6 @@ use http_body_util::{BodyExt as _, Full};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-mod small;
-
 /// One note for each entry of a ConfigMap's data: `map.key`.
 #[derive(Default)]
 struct Notes {
@@ -65,7 +63,7 @@ impl Derivation for Notes {
 }
 
 fn server(notes: Notes) -> Arc<Server> {
-    let mut kinds = small::kinds();
+    let mut kinds = crate::small::kinds();
     kinds.push(Kind {
         storage: Storage::Derived(Arc::new(notes)),
         ..Kind::new("test.example.io", "v1", "Note", "notes", "note")
@@ -73,7 +71,7 @@ fn server(notes: Notes) -> Arc<Server> {
     let registry = Arc::new(Registry::new(kinds));
     let options = StoreOptions::new(attributes_of(Arc::clone(&registry)));
     Server::builder(Store::in_memory(options), registry)
-        .authorizer(Arc::new(small::AllowAll))
+        .authorizer(Arc::new(crate::small::AllowAll))
         .build()
 }
 

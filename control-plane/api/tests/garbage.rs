@@ -23,8 +23,6 @@ use http_body_util::{BodyExt as _, Full};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
-mod small;
-
 /// Nothing here takes longer than this.
 const DEADLINE: Duration = Duration::from_secs(20);
 
@@ -99,8 +97,8 @@ impl World {
     }
 
     async fn in_turns() -> (Self, Controllers) {
-        let server = small::builder()
-            .authorizer(Arc::new(small::AllowAll))
+        let server = crate::small::builder()
+            .authorizer(Arc::new(crate::small::AllowAll))
             .build();
         server.registry().register([Kind {
             scope: KindScope::Cluster,

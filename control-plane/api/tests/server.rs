@@ -12,8 +12,6 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-mod small;
-
 /// Nothing here takes longer than this.
 const DEADLINE: Duration = Duration::from_secs(20);
 
@@ -26,7 +24,7 @@ struct Running {
 
 impl Running {
     async fn start(builder: ServerBuilder) -> Self {
-        let server = builder.authorizer(Arc::new(small::AllowAll)).build();
+        let server = builder.authorizer(Arc::new(crate::small::AllowAll)).build();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let shutdown = CancellationToken::new();
@@ -147,7 +145,7 @@ const MAPS: &str = "/api/v1/namespaces/a/configmaps";
 
 #[tokio::test]
 async fn an_object_lives_and_goes() {
-    let server = Running::start(small::builder()).await;
+    let server = Running::start(crate::small::builder()).await;
     let created = server.ok("POST", WIDGETS, widget("w")).await;
     assert_eq!(created["metadata"]["generation"], 1);
     assert_eq!(created["spec"]["color"], "blue");
@@ -179,7 +177,7 @@ async fn an_object_lives_and_goes() {
 
 #[tokio::test]
 async fn requests_that_are_refused() {
-    let server = Running::start(small::builder()).await;
+    let server = Running::start(crate::small::builder()).await;
     server.ok("POST", WIDGETS, widget("w")).await;
     let bad_size = json!({
         "apiVersion": "test.example.io/v1", "kind": "Widget",
@@ -261,7 +259,7 @@ async fn requests_that_are_refused() {
 
 #[tokio::test]
 async fn requests_are_made_as_whom_the_headers_name() {
-    let server = Running::start(small::builder()).await;
+    let server = Running::start(crate::small::builder()).await;
     let table = [
         ("Impersonate-User: alice\r\n", 200),
         (
@@ -285,7 +283,7 @@ async fn limits_are_kept() {
         max_url: 500,
         ..Limits::default()
     };
-    let server = Running::start(small::builder().limits(limits)).await;
+    let server = Running::start(crate::small::builder().limits(limits)).await;
     let map = json!({"metadata": {"name": "m"}, "data": {"k": "x".repeat(2000)}}).to_string();
     let (code, _, status) = server.send("POST", MAPS, "", &map).await;
     assert_eq!(
@@ -306,7 +304,7 @@ async fn limits_are_kept() {
 
 #[tokio::test]
 async fn pages_of_one_snapshot() {
-    let server = Running::start(small::builder()).await;
+    let server = Running::start(crate::small::builder()).await;
     for name in ["a", "b", "c", "d", "e"] {
         server
             .ok("POST", MAPS, json!({"metadata": {"name": name}}))
@@ -350,7 +348,7 @@ async fn pages_of_one_snapshot() {
 
 #[tokio::test]
 async fn a_watch_sees_objects_enter_and_leave_its_selection() {
-    let server = Running::start(small::builder()).await;
+    let server = Running::start(crate::small::builder()).await;
     let begin = server.ok("GET", MAPS, Value::Null).await["metadata"]["resourceVersion"]
         .as_str()
         .unwrap()
@@ -391,7 +389,7 @@ async fn a_watch_sees_objects_enter_and_leave_its_selection() {
 
 #[tokio::test]
 async fn a_renewal_changes_no_resource_version() {
-    let server = Running::start(small::builder()).await;
+    let server = Running::start(crate::small::builder()).await;
     let path = "/apis/coordination.k8s.io/v1/namespaces/a/leases";
     let lease = server
         .ok("POST", path, json!({"metadata": {"name": "l"}, "spec": {"renewTime": "2026-01-01T00:00:00.000000Z"}}))
@@ -414,7 +412,7 @@ async fn a_renewal_changes_no_resource_version() {
 
 #[tokio::test]
 async fn a_namespace_takes_its_content_with_it() {
-    let server = Running::start(small::builder()).await;
+    let server = Running::start(crate::small::builder()).await;
     server
         .ok(
             "POST",
@@ -470,7 +468,7 @@ async fn a_namespace_takes_its_content_with_it() {
 
 #[tokio::test]
 async fn dependents_follow_their_owner() {
-    let server = Running::start(small::builder()).await;
+    let server = Running::start(crate::small::builder()).await;
     let owner = server
         .ok("POST", MAPS, json!({"metadata": {"name": "owner"}}))
         .await;
@@ -498,7 +496,7 @@ async fn dependents_follow_their_owner() {
 
 #[tokio::test]
 async fn watches_end_when_the_server_stops() {
-    let server = Running::start(small::builder()).await;
+    let server = Running::start(crate::small::builder()).await;
     let mut stream = TcpStream::connect(server.address).await.unwrap();
     stream
         .write_all(format!("GET {MAPS}?watch=1 HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes())
@@ -520,7 +518,7 @@ async fn watches_end_when_the_server_stops() {
 
 #[tokio::test]
 async fn discovery_health_and_metrics() {
-    let server = Running::start(small::builder()).await;
+    let server = Running::start(crate::small::builder()).await;
     for (path, code, accept, want) in [
         ("/healthz", 200, "", "ok"),
         ("/readyz?verbose", 200, "", "readyz check passed"),

@@ -9,8 +9,6 @@ use http_body_util::{BodyExt as _, Full};
 use proptest::{prelude::*, sample::select};
 use serde_json::{Value, json};
 
-mod small;
-
 const WIDGET: &str = "/apis/test.example.io/v1/namespaces/a/widgets/w";
 const APPLY: &str = "application/apply-patch+yaml";
 const MERGE: &str = "application/merge-patch+json";
@@ -85,8 +83,8 @@ fn write() -> impl Strategy<Value = (String, &'static str, Value)> {
 
 #[tokio::main(flavor = "current_thread")]
 async fn run(writes: Vec<(String, &str, Value)>) {
-    let server = small::builder()
-        .authorizer(Arc::new(small::AllowAll))
+    let server = crate::small::builder()
+        .authorizer(Arc::new(crate::small::AllowAll))
         .build();
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "a"}});
     patch(

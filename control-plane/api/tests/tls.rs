@@ -34,8 +34,6 @@ use tokio::{
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tokio_util::sync::CancellationToken;
 
-mod small;
-
 const DEADLINE: Duration = Duration::from_secs(20);
 
 struct Authority {
@@ -146,7 +144,7 @@ async fn start(authority: &Authority, limits: Limits) -> Running {
         CertificateAuthenticator::new(clock),
         AtomicU64::new(0),
     ));
-    let server = small::builder()
+    let server = crate::small::builder()
         .limits(limits)
         .authenticator(Arc::clone(&identities) as _)
         .authorizer(Arc::new(Only("alice")))

@@ -9,8 +9,6 @@ use http::{Request, Response};
 use http_body_util::{BodyExt as _, Full};
 use serde_json::{Value, json};
 
-mod small;
-
 const MAPS: &str = "/api/v1/namespaces/a/configmaps";
 
 async fn send(server: &Arc<Server>, method: &str, path: &str, body: &Value) -> Response<Body> {
@@ -24,11 +22,11 @@ async fn send(server: &Arc<Server>, method: &str, path: &str, body: &Value) -> R
 /// Regression: it ended without a word, so that its client went on from where it was and missed what was lost.
 #[tokio::test]
 async fn a_watch_that_lags_is_told_that_it_has_to_begin_anew() {
-    let registry = Arc::new(Registry::new(small::kinds()));
+    let registry = Arc::new(Registry::new(crate::small::kinds()));
     let mut options = StoreOptions::new(attributes_of(Arc::clone(&registry)));
     options.watcher_events = 3;
     let server = Server::builder(Store::in_memory(options), registry)
-        .authorizer(Arc::new(small::AllowAll))
+        .authorizer(Arc::new(crate::small::AllowAll))
         .build();
     let namespace = json!({"metadata": {"name": "a"}});
     send(&server, "POST", "/api/v1/namespaces", &namespace).await;
@@ -57,10 +55,10 @@ async fn a_watch_that_lags_is_told_that_it_has_to_begin_anew() {
 /// Regression: the handler panicked, for such a moment cannot be told.
 #[tokio::test]
 async fn a_watch_may_be_asked_to_last_longer_than_time() {
-    let registry = Arc::new(Registry::new(small::kinds()));
+    let registry = Arc::new(Registry::new(crate::small::kinds()));
     let options = StoreOptions::new(attributes_of(Arc::clone(&registry)));
     let server = Server::builder(Store::in_memory(options), registry)
-        .authorizer(Arc::new(small::AllowAll))
+        .authorizer(Arc::new(crate::small::AllowAll))
         .build();
     let namespace = json!({"metadata": {"name": "a"}});
     send(&server, "POST", "/api/v1/namespaces", &namespace).await;
@@ -76,10 +74,10 @@ async fn a_watch_may_be_asked_to_last_longer_than_time() {
 /// Regression: a client that knew a store from before it was restored heard nothing for as long as its watch lasted.
 #[tokio::test(start_paused = true)]
 async fn a_watch_from_a_revision_that_never_was_has_to_begin_anew() {
-    let registry = Arc::new(Registry::new(small::kinds()));
+    let registry = Arc::new(Registry::new(crate::small::kinds()));
     let options = StoreOptions::new(attributes_of(Arc::clone(&registry)));
     let server = Server::builder(Store::in_memory(options), registry)
-        .authorizer(Arc::new(small::AllowAll))
+        .authorizer(Arc::new(crate::small::AllowAll))
         .build();
     let path = format!("{MAPS}?watch=true&resourceVersion=99999999");
     let watch = send(&server, "GET", &path, &Value::Null).await.into_body();

@@ -71,9 +71,14 @@ pub enum Closeness {
     Name,
 }
 
-/// How closely one selector names a template. With a name given, its label selector is not looked at.
+fn group(api_version: &str) -> &str {
+    api_version.split_once('/').unwrap_or_default().0
+}
+
+/// How closely one selector names a template. With a name given, its label selector is not looked at. The version of its
+/// `apiVersion` is not looked at either, because all versions of a kind serve the same objects.
 pub fn selects(selector: &ResourceSelector, template: Template<'_>) -> Option<Closeness> {
-    if selector.api_version != template.api_version
+    if group(&selector.api_version) != group(template.api_version)
         || selector.kind != template.kind
         || (!selector.namespace.is_empty() && selector.namespace != template.namespace)
     {

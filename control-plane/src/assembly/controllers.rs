@@ -356,7 +356,9 @@ impl Parts {
             self.kind("", "Event")?,
             Guard::new(self.settings.failover, Arc::clone(&self.fleet), failover),
         );
-        let propagation = propagation.with_defaults(self.settings.spread_defaults.clone());
+        let propagation = propagation
+            .with_defaults(self.settings.spread_defaults.clone())
+            .with_skipped_namespaces(self.settings.skipped_namespaces.clone());
         let propagation = Arc::new(propagation.with_metrics(placement));
         self.registry.register(propagation.explanations());
         Ok(propagation)

@@ -372,6 +372,16 @@ fn server(
     for admission in &access.admissions {
         builder = builder.admission(Arc::clone(admission));
     }
+    builder = builder
+        .admission(Arc::new(crate::admission::DeletionProtection {
+            store: store.clone(),
+            registry: Arc::clone(registry),
+        }))
+        .admission(Arc::new(crate::admission::PolicyChecks {
+            store: store.clone(),
+            registry: Arc::clone(registry),
+            skipped: settings.skipped_namespaces.clone(),
+        }));
     if store.is_shared() {
         let (isolation, ready) = (isolation.clone(), Arc::clone(&ready));
         builder = builder

@@ -289,6 +289,16 @@ pub struct ServeFlags {
     )]
     pub topology_spread_defaults: Option<PathBuf>,
 
+    /// Regular expressions, separated by commas, for the namespaces whose objects are not propagated. evenkeel-system,
+    /// karmada-system, karmada-cluster and karmada-es-* are always skipped [default: kube-.*]
+    #[arg(
+        long,
+        env = "EVENKEEL_SKIPPED_PROPAGATING_NAMESPACES",
+        value_name = "REGEX,…",
+        help_heading = "Placement"
+    )]
+    pub skipped_propagating_namespaces: Option<String>,
+
     /// How often the cloud of a hosted cluster is read; an edit here is seen to at once [default: 5m]
     #[arg(
         long,
@@ -474,7 +484,7 @@ impl ServeFlags {
             cluster_startup_grace_period cluster_status_update_frequency probe_timeout
             cluster_success_threshold cluster_failure_threshold failover failover_toleration
             graceful_eviction_timeout failover_interval rebalance rebalance_after topology_spread_defaults
-            hosted_refresh_interval hosted_ca agent_image max_connections max_requests_in_flight
+            skipped_propagating_namespaces hosted_refresh_interval hosted_ca agent_image max_connections max_requests_in_flight
             max_requests_in_flight_per_identity max_request_rate_per_identity max_watches max_request_body
             request_timeout shutdown_timeout log_format log_level audit_log audit_level audit_max_size
             audit_max_backups

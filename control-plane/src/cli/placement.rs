@@ -8,6 +8,7 @@ use super::{
     flags::ServeFlags,
     settings::{MAX_FAILOVER, MAX_FILE, MIN_FAILOVER, SettingsError, refused},
 };
+use crate::propagation::skipped::SkippedNamespaces;
 
 /// For how long constraints are violated before replicas move.
 const REBALANCE_AFTER: Duration = Duration::from_mins(5);
@@ -37,6 +38,15 @@ pub fn defaults(flags: &ServeFlags) -> Result<Defaults, SettingsError> {
             .collect();
         wrong(errors.join("; "))
     })
+}
+
+/// Returns the namespaces whose objects are not propagated.
+pub fn skipped_namespaces(flags: &ServeFlags) -> Result<SkippedNamespaces, SettingsError> {
+    match &flags.skipped_propagating_namespaces {
+        None => Ok(SkippedNamespaces::default()),
+        Some(patterns) => SkippedNamespaces::parse(patterns)
+            .or_else(|why| refused("skipped-propagating-namespaces", why)),
+    }
 }
 
 fn read(path: &Path) -> std::io::Result<String> {

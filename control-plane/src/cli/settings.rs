@@ -77,6 +77,8 @@ pub struct Settings {
     pub failover: failover::Knobs,
     /// The topology spread constraints of workloads that have none.
     pub spread_defaults: Defaults,
+    /// The namespaces whose objects are not propagated.
+    pub skipped_namespaces: crate::propagation::skipped::SkippedNamespaces,
     /// Between two readings of a hosted cluster's cloud.
     pub hosted_interval: Duration,
     /// Certificates that count beside the system's on the way to the clouds.
@@ -120,6 +122,7 @@ impl Settings {
             storage: Storage::resolve(&flags)?,
             failover: failover(&flags, liveness)?,
             spread_defaults: placement::defaults(&flags)?,
+            skipped_namespaces: placement::skipped_namespaces(&flags)?,
             liveness,
             push: push_mode(&flags)?,
             hosted_interval: hosted(&flags)?,

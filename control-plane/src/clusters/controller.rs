@@ -26,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     decide::{Action, Left, NamespaceState, State, WorkState, decide},
+    prerequisites,
     taints::{self, Asked, Memory},
 };
 use crate::{
@@ -97,7 +98,20 @@ impl Controller {
         let turns = worker::run(due.clone(), CONCURRENCY, stop.clone(), |name| {
             self.turn(name)
         });
-        tokio::join!(self.follow_policies(&due, &stop), turns);
+        let namespaces = prerequisites::recreate(
+            &self.store,
+            &self.client,
+            &self.kinds.namespaces,
+            |cluster| match cluster {
+                Some(name) => due.mark(name.into()),
+                None => due.mark_all(self.fleet.names()),
+            },
+        );
+        tokio::join!(
+            self.follow_policies(&due, &stop),
+            stop.run_until_cancelled(namespaces),
+            turns
+        );
     }
 
     /// Keeps the policies of taints in memory; a change of one concerns all clusters.
@@ -212,7 +226,9 @@ impl Controller {
     /// Ends what was given out for a cluster.
     async fn forget(&self, name: &str, asked: Timestamp) -> Result<(), CommitError> {
         let (removals, leader) = (self.joining.removals(), self.client.leader());
-        removals.remember(leader, name, asked, clock::now()).await?;
+        // Certificates have whole seconds, and one that was issued earlier in this second has to end too.
+        let done = clock::now() + Duration::from_secs(1);
+        removals.remember(leader, name, asked, done).await?;
         self.ending.lock().remove(name);
         Ok(())
     }

@@ -1,12 +1,13 @@
 //! The namespaces that everything else counts on.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use evenkeel_api::{failure::Failure, kind::Kind, local::Client};
 use evenkeel_shared::names;
+use evenkeel_store::{EventKind, Scope, Store};
 use serde_json::json;
 
-/// Made when the control plane starts, where they are not there.
+/// The system namespaces. They cannot be deleted, and are created whenever they are missing.
 pub const NAMESPACES: [&str; 5] = [
     "default",
     "kube-system",
@@ -29,4 +30,39 @@ pub async fn ensure(client: &Client, namespaces: &Arc<Kind>) -> Result<(), Failu
         }
     }
     Ok(())
+}
+
+/// Recreates the system namespaces whenever one disappears. Calls `enqueue` with the name of a cluster whose namespace
+/// disappeared, and with `None` when events were lost.
+pub async fn recreate(
+    store: &Store,
+    client: &Client,
+    namespaces: &Arc<Kind>,
+    enqueue: impl Fn(Option<&str>),
+) {
+    let ensure_all = async || {
+        while let Err(failure) = ensure(client, namespaces).await {
+            tracing::warn!(error = %failure.message, "failed to create a system namespace");
+            tokio::time::sleep(Duration::from_secs(5)).await;
+        }
+    };
+    loop {
+        let (_, mut watch) = store.list_and_watch(&Scope::all(namespaces.resource()));
+        enqueue(None);
+        ensure_all().await;
+        loop {
+            let event = match watch.next().await {
+                None => return,
+                Some(Err(_)) => break,
+                Some(Ok(event)) if event.kind == EventKind::Deleted => event,
+                Some(Ok(_)) => continue,
+            };
+            let name = event.object.key.name();
+            if NAMESPACES.contains(&name) {
+                ensure_all().await;
+            } else if let Some(cluster) = names::cluster_of_namespace(name) {
+                enqueue(Some(cluster));
+            }
+        }
+    }
 }

@@ -3,7 +3,7 @@
 //! 1. Only what is at rest is looked at: every copy well, nothing on the move, the placement as decided.
 //! 2. The constraints have to be violated for a while.
 //! 3. Few replicas move at a time. The clusters that gain get theirs first; the others give theirs up when these are well.
-//! 4. Anything else that happens to the placement meanwhile calls the move off.
+//! 4. Anything else that happens to the placement meanwhile calls the move off, and so does the deletion of a target.
 //! 5. The next move begins only if the last one made it better. If not, or if no move is known that would, it stays as it
 //!    is until the template or the nodes of the fleet change: it cannot go back and forth.
 //!
@@ -201,7 +201,8 @@ pub fn decide(
         && binding.spec.graceful_eviction_tasks.is_empty();
     memory.no_later(condition::whole_second(scene.now));
     if let Some(moving) = memory.moving.take() {
-        if settling.is_none() || !at_rest {
+        let stays = |name: &str| scene.cluster(name).is_some_and(|view| !view.terminating);
+        if settling.is_none() || !at_rest || !moving.to.keys().all(|name| stays(name)) {
             let why = "the placement changed meanwhile".to_owned();
             moved.moves.push(moving.told(Stage::CalledOff, why));
             memory = Memory::default();

@@ -123,6 +123,7 @@ impl<'a> Scene<'a> {
         let asked = notes[stamps::TEMPLATE_GENERATION_ANNOTATION].as_str();
         let is_current = asked.and_then(|text| text.parse().ok()) == Some(self.generation);
         reported.health == Some(Health::Healthy)
+            && work.is_applied()
             && is_current
             && has_arrived(manifest, reported.status.as_ref(), self.generation)
     }

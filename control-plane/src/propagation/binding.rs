@@ -7,14 +7,16 @@ use evenkeel_shared::{
         BindingSuspension, ObjectReference, ResourceBinding, ResourceBindingSpec,
         WorkloadAffinityGroups,
     },
-    names,
     placement::{Placement, WorkloadAffinityTerm},
-    policy::{ActivationPreference, ConflictResolution, PropagationSpec, Suspension},
+    policy::{ConflictResolution, PropagationSpec},
     stamps,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 
-use super::template::Facts;
+use super::{
+    lazy,
+    template::{Facts, group_of},
+};
 
 /// The policy that claims a template.
 #[derive(Clone, Debug, PartialEq)]
@@ -27,13 +29,38 @@ pub struct Claim {
     pub spec: PropagationSpec,
 }
 
+/// The settings that a dependency inherits from the workloads that need it. If they differ, the setting that is on wins.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Inherited {
+    pub preserve: bool,
+    pub overwrite: bool,
+}
+
+impl Inherited {
+    pub fn add(&mut self, dependent: &ResourceBindingSpec) {
+        self.preserve |= dependent.preserve_resources_on_deletion == Some(true);
+        self.overwrite |= dependent.conflict_resolution == Some(ConflictResolution::Overwrite);
+    }
+
+    /// Applies the settings to a dependency's binding. A policy of its own decides about conflicts.
+    pub fn apply(self, dependency: &mut ResourceBindingSpec) {
+        if self.preserve {
+            dependency.preserve_resources_on_deletion = Some(true);
+        }
+        if self.overwrite && dependency.placement.is_none() {
+            dependency.conflict_resolution = Some(ConflictResolution::Overwrite);
+        }
+    }
+}
+
 /// All stamps that tell which policy a binding follows; those of another policy have to go.
 const POLICY_LABELS: &[&str] = &[stamps::POLICY_ID_LABEL, stamps::CLUSTER_POLICY_ID_LABEL];
 const POLICY_ANNOTATIONS: &[&str] = &[
     stamps::POLICY_NAMESPACE_ANNOTATION,
     stamps::POLICY_NAME_ANNOTATION,
     stamps::CLUSTER_POLICY_NAME_ANNOTATION,
-    ACTIVATED_ANNOTATION,
+    lazy::GENERATION_ANNOTATION,
+    lazy::DIGEST_ANNOTATION,
 ];
 
 /// The label of a binding's permanent id: another one for cluster-scoped templates.
@@ -89,57 +116,26 @@ pub fn full_name((namespace, name): (&str, &str)) -> String {
     }
 }
 
-/// On a binding of a policy that is `Lazy`: the template's generation when the policy took effect.
-const ACTIVATED_ANNOTATION: &str = "policy.evenkeel.io/activated-generation";
-
-/// Whether the policy took effect at the generation that the template has, and so waits for another one.
-fn is_deferred(claim: &Claim, template: &Facts, standing: &ResourceBinding) -> bool {
-    let notes = standing.metadata.annotations.as_ref();
-    let activated = notes.and_then(|notes| notes.get(ACTIVATED_ANNOTATION));
-    claim.spec.activation_preference == Some(ActivationPreference::Lazy)
-        && holder(standing) == Some((&claim.namespace, &claim.name))
-        && activated.is_none_or(|activated| *activated == template.generation.to_string())
-}
-
-/// Puts what the binding has in the place of what a `Lazy` policy asks for, until the template changes.
-pub fn defer(claim: &mut Claim, template: &Facts, standing: &ResourceBinding) {
-    if !is_deferred(claim, template, standing) {
-        return;
-    }
-    let has = &standing.spec;
-    let spec = &mut claim.spec;
-    spec.placement = has.placement.clone().unwrap_or_default();
-    spec.propagate_deps = has.propagate_deps;
-    spec.scheduler_name.clone_from(&has.scheduler_name);
-    spec.failover.clone_from(&has.failover);
-    spec.conflict_resolution
-        .clone_from(&has.conflict_resolution);
-    spec.preserve_resources_on_deletion = has.preserve_resources_on_deletion;
-    let held = has.suspension.as_ref();
-    spec.suspension = held.map(|held| Suspension {
-        dispatching: held.dispatching,
-        dispatching_on_clusters: held.dispatching_on_clusters.clone(),
-    });
-}
-
 /// Whether a binding is of this template, and not of one of the same kind and name in another group.
 pub fn belongs(binding: &ResourceBinding, template: &Facts) -> bool {
-    let group = |api_version: &str| {
-        api_version
-            .split_once('/')
-            .map_or(String::new(), |(group, _)| group.to_owned())
-    };
     let reference = &binding.spec.resource;
     reference.kind == template.kind
         && reference.name == template.name
         && reference.namespace == template.namespace
-        && group(&reference.api_version) == group(&template.api_version)
+        && group_of(&reference.api_version) == group_of(&template.api_version)
 }
 
 /// Whether a binding was made for this very object, and not for one of the same name that was deleted since.
 pub fn is_made_for(binding: &ResourceBinding, template: &Facts) -> bool {
     let uid = &binding.spec.resource.uid;
     belongs(binding, template) && (uid.is_empty() || *uid == template.uid)
+}
+
+/// Returns whether a binding is owned by a deleted template of the same name. A binding that was imported without its owner is
+/// not, and the template adopts it.
+pub fn has_former_owner(binding: &ResourceBinding, template: &Facts) -> bool {
+    let mut owners = binding.metadata.owner_references.iter().flatten();
+    owners.any(|owner| owner.kind == template.kind && owner.uid != template.uid)
 }
 
 /// The binding as it is to be, but for its clusters: those of `standing`, if there is one.
@@ -223,15 +219,14 @@ fn metadata(metadata: &mut ObjectMeta, template: &Facts, claim: Option<&Claim>) 
             .into_iter()
             .map(|(key, name)| (key.to_owned(), name.clone())),
     );
-    if claim.spec.activation_preference == Some(ActivationPreference::Lazy) {
+    if lazy::is_lazy(claim) {
         let generation = template.generation.to_string();
-        annotations.insert(ACTIVATED_ANNOTATION.to_owned(), generation);
+        annotations.insert(lazy::GENERATION_ANNOTATION.to_owned(), generation);
     }
 }
 
 /// What every binding of a template has, whoever claims it.
 fn own(metadata: &mut ObjectMeta, template: &Facts) {
-    metadata.name = Some(names::binding_name(&template.kind, &template.name));
     metadata.namespace = (!template.namespace.is_empty()).then(|| template.namespace.clone());
     metadata
         .labels
@@ -335,18 +330,33 @@ pub fn affinity_in_use(binding: &ResourceBinding) -> &str {
 
 /// Notes the affinity term by which its clusters were chosen; empty: none.
 pub fn chosen_by(binding: &mut ResourceBinding, affinity: &str) {
-    let notes = &mut binding.metadata.annotations;
-    if affinity.is_empty() {
-        let left = notes.take().map(|mut notes| {
-            notes.remove(AFFINITY_ANNOTATION);
-            notes
-        });
-        // Nothing is written as nothing, and is read back so.
-        *notes = left.filter(|left| !left.is_empty());
-    } else {
-        let notes = notes.get_or_insert_default();
-        notes.insert(AFFINITY_ANNOTATION.to_owned(), affinity.to_owned());
+    let affinity = (!affinity.is_empty()).then(|| affinity.to_owned());
+    annotate(binding, AFFINITY_ANNOTATION, affinity);
+}
+
+/// Calls [`lazy::defer`] with the template's generation alone.
+#[deprecated = "use `lazy::defer`, which sees every edit of the template"]
+pub fn defer(claim: &mut Claim, template: &Facts, standing: &ResourceBinding) {
+    if holder(standing) == Some((&claim.namespace, &claim.name)) {
+        lazy::defer(claim, None, template, standing);
     }
+}
+
+/// Returns an annotation of a binding.
+pub fn annotation<'a>(binding: &'a ResourceBinding, key: &str) -> Option<&'a str> {
+    let annotations = binding.metadata.annotations.as_ref()?;
+    annotations.get(key).map(String::as_str)
+}
+
+/// Sets or removes an annotation of a binding.
+pub fn annotate(binding: &mut ResourceBinding, key: &str, value: Option<String>) {
+    let mut annotations = binding.metadata.annotations.take().unwrap_or_default();
+    match value {
+        Some(value) => annotations.insert(key.to_owned(), value),
+        None => annotations.remove(key),
+    };
+    // The store drops an empty map, and the binding must equal what is read back.
+    binding.metadata.annotations = (!annotations.is_empty()).then_some(annotations);
 }
 
 /// Whether somebody asks for a decision from scratch that has not been made yet.

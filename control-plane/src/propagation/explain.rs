@@ -179,6 +179,18 @@ fn clusters(
         .collect()
 }
 
+/// Adds to an explanation why pods do not run in the chosen clusters.
+pub fn add_problems(status: &mut ExplanationStatus, problems: &status::Problems) {
+    for (name, cause) in &problems.degraded {
+        if let Some(cluster) = status.clusters.iter_mut().find(|one| one.name == *name) {
+            cluster.reason = format!("{}; pods do not run: {}", cluster.reason, cause.message);
+        }
+    }
+    if let Some(message) = problems.degraded_message() {
+        status.summary = format!("{} {message}.", status.summary);
+    }
+}
+
 fn spread(term: &Term) -> Vec<SpreadExplanation> {
     let skew = |report: &ConstraintReport| Skew {
         minimum: report.minimum,

@@ -1,13 +1,13 @@
 //! Which template a binding or a Work belongs to, and where a template has Works.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
 };
 
 use evenkeel_api::kind::Table;
-use evenkeel_shared::names;
-use evenkeel_store::{Key, Object};
+use evenkeel_shared::{names, stamps};
+use evenkeel_store::{Key, Object, Resource};
 use parking_lot::RwLock;
 use serde::Deserialize;
 
@@ -25,8 +25,8 @@ pub struct Index {
 struct Inner {
     /// By the path of the binding (and whether it is cluster-scoped: it has no slash then).
     bindings: HashMap<Arc<str>, TemplateKey>,
-    /// By the name of the Work: its template, and the clusters that have such a Work.
-    works: HashMap<Arc<str>, (TemplateKey, BTreeSet<Arc<str>>)>,
+    /// By the name of the Work and its cluster: its template. Works of one name may belong to different templates.
+    works: HashMap<Arc<str>, BTreeMap<Arc<str>, TemplateKey>>,
 }
 
 impl Index {
@@ -58,59 +58,69 @@ impl Index {
     }
 
     /// A Work that is there; `None` when it is not one of a template of ours.
+    #[deprecated = "use `put_bound_work`, which follows a renamed manifest to its template"]
     pub fn put_work(&self, object: &Object, table: &Table) -> Option<TemplateKey> {
+        self.put_bound_work(object, table, |_| None)
+    }
+
+    /// Records a Work and returns its template, if it has one. `read` reads its binding from the store.
+    pub fn put_bound_work(
+        &self,
+        object: &Object,
+        table: &Table,
+        read: impl Fn(&Key) -> Option<Arc<Object>>,
+    ) -> Option<TemplateKey> {
         let cluster = names::cluster_of_namespace(object.key.namespace()?)?;
-        if let Some((template, clusters)) = self.inner.read().works.get(object.key.name())
-            && clusters.contains(cluster)
+        let name = object.key.name();
+        if let Some(clusters) = self.inner.read().works.get(name)
+            && let Some(template) = clusters.get(cluster)
         {
             return Some(template.clone());
         }
         let work: SlimWork = serde_json::from_slice(&object.json).ok()?;
-        let manifest = work.spec.workload.manifests.into_iter().next()?;
-        let reference = Reference {
-            api_version: manifest.api_version,
-            kind: manifest.kind,
-            namespace: manifest.metadata.namespace,
-            name: manifest.metadata.name,
-        };
-        let template = reference.key(table)?;
+        // A ClusterOverridePolicy may have renamed the manifest, so the binding knows better.
+        let binding = work.metadata.binding().and_then(|key| read(&key));
+        let bound = binding.and_then(|binding| self.template_of(&binding, table));
+        let template = bound.or_else(|| {
+            let manifest = work.spec.workload.manifests.into_iter().next()?;
+            let reference = Reference {
+                api_version: manifest.api_version,
+                kind: manifest.kind,
+                namespace: manifest.metadata.namespace,
+                name: manifest.metadata.name,
+            };
+            reference.key(table)
+        })?;
         let mut inner = self.inner.write();
-        let entry = inner
-            .works
-            .entry(object.key.name().into())
-            .or_insert_with(|| (template.clone(), BTreeSet::new()));
-        entry.1.insert(cluster.into());
-        Some(entry.0.clone())
+        let clusters = inner.works.entry(name.into()).or_default();
+        clusters.insert(cluster.into(), template.clone());
+        Some(template)
     }
 
     /// A Work that is gone.
     pub fn remove_work(&self, key: &Key) -> Option<TemplateKey> {
         let cluster = names::cluster_of_namespace(key.namespace()?)?;
         let mut inner = self.inner.write();
-        let (template, clusters) = inner.works.get_mut(key.name())?;
-        let template = template.clone();
-        clusters.remove(cluster);
+        let clusters = inner.works.get_mut(key.name())?;
+        let template = clusters.remove(cluster);
         if clusters.is_empty() {
             inner.works.remove(key.name());
         }
-        Some(template)
+        template
     }
 
     /// The clusters that have a Work of this name.
     pub fn clusters(&self, work: &str) -> Vec<Arc<str>> {
-        self.inner
-            .read()
-            .works
-            .get(work)
-            .map(|(_, clusters)| clusters.iter().cloned().collect())
-            .unwrap_or_default()
+        let inner = self.inner.read();
+        let clusters = inner.works.get(work).into_iter().flat_map(BTreeMap::keys);
+        clusters.cloned().collect()
     }
 
     /// Whether a cluster has a Work of this name.
     pub fn has(&self, work: &str, cluster: &str) -> bool {
         let inner = self.inner.read();
         let known = inner.works.get(work);
-        known.is_some_and(|(_, clusters)| clusters.contains(cluster))
+        known.is_some_and(|clusters| clusters.contains_key(cluster))
     }
 
     /// The templates that have a Work in a cluster.
@@ -118,9 +128,23 @@ impl Index {
         let inner = self.inner.read();
         let works = inner.works.values();
         works
-            .filter(|(_, clusters)| clusters.contains(cluster))
-            .map(|(template, _)| template.clone())
+            .filter_map(|clusters| clusters.get(cluster).cloned())
             .collect()
+    }
+
+    /// Returns, for each cluster that has Works of a resource, the first of their templates.
+    pub fn first_of_resource(&self, resource: &Resource) -> BTreeMap<Arc<str>, TemplateKey> {
+        let inner = self.inner.read();
+        let works = inner.works.values().flatten();
+        let all: BTreeSet<_> = works
+            .filter(|(_, template)| template.resource == *resource)
+            .collect();
+        let last_to_first = all.into_iter().rev();
+        let mut first = BTreeMap::new();
+        for (cluster, template) in last_to_first {
+            first.insert(Arc::clone(cluster), template.clone());
+        }
+        first
     }
 
     /// Every template that has a binding.
@@ -166,7 +190,35 @@ impl Reference {
 #[derive(Deserialize)]
 struct SlimWork {
     #[serde(default)]
+    metadata: SlimWorkMetadata,
+    #[serde(default)]
     spec: SlimWorkSpec,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct SlimWorkMetadata {
+    annotations: BTreeMap<String, String>,
+}
+
+impl SlimWorkMetadata {
+    /// Returns the key of the Work's binding.
+    fn binding(&self) -> Option<Key> {
+        let annotation = |key: &str| self.annotations.get(key).map(String::as_str);
+        let (plural, namespace, name) = match annotation(stamps::CLUSTER_BINDING_NAME_ANNOTATION) {
+            Some(name) => ("clusterresourcebindings", None, name),
+            None => (
+                "resourcebindings",
+                annotation(stamps::BINDING_NAMESPACE_ANNOTATION),
+                annotation(stamps::BINDING_NAME_ANNOTATION)?,
+            ),
+        };
+        Some(Key::new(
+            Resource::new("work.karmada.io", plural),
+            namespace,
+            name,
+        ))
+    }
 }
 
 #[derive(Default, Deserialize)]

@@ -8,6 +8,8 @@
 //! - [`replicas`]: how many replicas, what one needs, and copies with another number
 //! - [`dependencies`]: what a template mentions and cannot do without; [`needs`]: who needs whom
 //! - [`work`]: what each cluster's agent is to apply; [`prune`]: what of a template does not travel
+//! - [`jobs`]: which cluster runs which part of a Job, once; [`lazy`]: when a `Lazy` policy takes effect
+//! - [`skipped`]: the namespaces that are never propagated
 //! - [`overrides`]: how copies differ from cluster to cluster
 //! - [`status`]: what a binding shows of its copies; [`aggregate`]: the template's own status from them
 //! - [`news`]: what people are told of a decision; [`explain`]: why a workload is where it is
@@ -28,7 +30,9 @@ pub mod decide;
 pub mod dependencies;
 pub mod explain;
 pub mod index;
+pub mod jobs;
 pub mod known;
+pub mod lazy;
 pub mod metrics;
 pub mod namespaces;
 pub mod needs;
@@ -39,6 +43,7 @@ pub mod prune;
 pub mod question;
 pub mod reach;
 pub mod replicas;
+pub mod skipped;
 pub mod status;
 pub mod template;
 pub mod work;

@@ -19,7 +19,7 @@ use super::{
     decide::{Action, Step},
     overrides::{self, Applied, OverrideError},
     prune::prune,
-    template::is_kept_here,
+    skipped::SkippedNamespaces,
     work::{derived_id, stamped},
 };
 
@@ -27,8 +27,13 @@ use super::{
 pub const NAMESPACE_ANNOTATION: &str = "propagation.evenkeel.io/namespace";
 
 /// Whether a namespace follows its content: not the system's own, and not `default`, which every cluster has.
+pub fn is_propagated(name: &str, skipped: &SkippedNamespaces) -> bool {
+    !name.is_empty() && name != "default" && !skipped.contains(name)
+}
+
+/// Calls [`is_propagated`] with the default of `--skipped-propagating-namespaces`.
 pub fn follows(name: &str) -> bool {
-    name != "default" && !is_kept_here(name)
+    is_propagated(name, &SkippedNamespaces::default())
 }
 
 /// Whether the policy that claims a namespace brings it to a cluster. It takes no room and never has to move, so that it goes

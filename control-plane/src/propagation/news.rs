@@ -3,6 +3,8 @@
 use evenkeel_placement::decision::Decision;
 use evenkeel_shared::{binding::ResourceBindingStatus, condition, stamps};
 
+use super::status::Problems;
+
 /// Of a decision that was made. The words are the reference's.
 pub const SUCCEEDED: &str = "ScheduleBindingSucceed";
 /// Of one that could not be made.
@@ -45,4 +47,51 @@ pub fn of(before: Option<&ResourceBindingStatus>, decision: &Decision) -> Option
         scheduled: decision.scheduled,
         message: message.chars().take(LONGEST).collect(),
     })
+}
+
+/// An event on a template, and on its binding if it has one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Notice {
+    /// In CamelCase.
+    pub reason: &'static str,
+    pub message: String,
+    /// `Warning`, or else `Normal`.
+    pub warning: bool,
+}
+
+impl Notice {
+    pub fn warning(reason: &'static str, message: &str) -> Self {
+        Self {
+            reason,
+            message: message.chars().take(LONGEST).collect(),
+            warning: true,
+        }
+    }
+
+    pub fn normal(reason: &'static str, message: &str) -> Self {
+        Self {
+            warning: false,
+            ..Self::warning(reason, message)
+        }
+    }
+}
+
+/// Returns the warnings about problems that the binding's status did not show before.
+pub fn notices(
+    before: Option<&ResourceBindingStatus>,
+    after: &ResourceBindingStatus,
+    problems: &Problems,
+) -> Vec<Notice> {
+    let message = |status: &ResourceBindingStatus, type_: &str| {
+        condition::find(&status.conditions, type_).map(|found| found.message.clone())
+    };
+    let changed = |type_: &str| {
+        let after = message(after, type_)?;
+        (before.and_then(|before| message(before, type_)).as_ref() != Some(&after)).then_some(after)
+    };
+    let failed = changed(stamps::FULLY_APPLIED).filter(|_| problems.has_failure);
+    let failed = failed.map(|message| Notice::warning("ApplyFailed", &message));
+    let degraded =
+        changed(stamps::DEGRADED).map(|message| Notice::warning("PodsNotRunning", &message));
+    failed.into_iter().chain(degraded).collect()
 }

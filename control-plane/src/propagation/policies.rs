@@ -3,14 +3,16 @@
 use evenkeel_placement::claim::{Contender, claim, reclaim};
 use evenkeel_shared::{
     binding::ResourceBinding,
-    policy::{PropagationPolicy, PropagationSpec},
+    policy::{ActivationPreference, PropagationPolicy, PropagationSpec},
     stamps,
 };
 use evenkeel_store::{Object, Resource};
+use serde_json::Value;
 
 use super::{
     binding::{self, Claim},
     known::{Follower, Known},
+    lazy,
     template::Facts,
 };
 
@@ -26,6 +28,8 @@ pub struct Policy {
     /// Nobody knows what it asks for. It claims nothing new, and keeps what it has.
     pub unread: bool,
     pub spec: PropagationSpec,
+    /// The resourceVersion of a `Lazy` policy.
+    pub lazy_since: Option<u64>,
 }
 
 impl Known for Policy {
@@ -47,6 +51,7 @@ impl Known for Policy {
                     terminating: false,
                     unread: true,
                     spec: PropagationSpec::default(),
+                    lazy_since: None,
                 };
             }
         };
@@ -69,6 +74,8 @@ impl Known for Policy {
             id,
             terminating: policy.metadata.deletion_timestamp.is_some(),
             unread: false,
+            lazy_since: (policy.spec.activation_preference == Some(ActivationPreference::Lazy))
+                .then_some(object.revision.0),
             spec: policy.spec,
         }
     }
@@ -79,6 +86,19 @@ impl Policy {
     pub fn is_for_namespaces(&self) -> bool {
         let mut selectors = self.spec.resource_selectors.iter();
         self.namespace.is_empty() && selectors.any(|selector| selector.kind == "Namespace")
+    }
+
+    fn is(&self, contender: &Contender<'_>) -> bool {
+        self.namespace == contender.namespace && self.name == contender.name
+    }
+
+    fn claim(&self) -> Claim {
+        Claim {
+            namespace: self.namespace.clone(),
+            name: self.name.clone(),
+            id: self.id.clone(),
+            spec: self.spec.clone(),
+        }
     }
 
     fn contender(&self) -> Contender<'_> {
@@ -114,9 +134,30 @@ impl Claimed {
 }
 
 impl Follower<Policy> {
+    /// Returns the policy that would claim an object without a binding, whether or not it is `Lazy`.
+    pub fn best_match(&self, template: &Facts) -> Option<Claim> {
+        let policies = self.in_namespace(&template.namespace);
+        let chosen = claim(
+            template.selectable(),
+            policies.iter().map(|policy| policy.contender()),
+        )?;
+        policies
+            .iter()
+            .find(|policy| policy.is(&chosen))
+            .map(|policy| policy.claim())
+    }
+
     /// The policy that claims a template, as it takes effect: one that waits for the template's next change asks for what
     /// the binding has.
-    pub fn claim(&self, template: &Facts, standing: Option<&ResourceBinding>) -> Claimed {
+    ///
+    /// # Errors
+    /// The `Lazy` policy of the returned name waits for an edit of the template before it first places it.
+    pub fn activated(
+        &self,
+        object: Option<&Value>,
+        template: &Facts,
+        standing: Option<&ResourceBinding>,
+    ) -> Result<Claimed, String> {
         let policies = self.in_namespace(&template.namespace);
         let contenders = policies.iter().map(|policy| policy.contender());
         let standing = standing.filter(|binding| binding::is_made_for(binding, template));
@@ -128,29 +169,35 @@ impl Follower<Policy> {
                     .iter()
                     .any(|policy| policy.unread && is_holder(policy))
                 {
-                    return Claimed::Unread(binding::full_name(holder));
+                    return Ok(Claimed::Unread(binding::full_name(holder)));
                 }
                 reclaim(template.selectable(), contenders, holder)
             }
             None => claim(template.selectable(), contenders),
         };
-        let policy = chosen.and_then(|chosen| {
-            policies
-                .iter()
-                .find(|policy| policy.namespace == chosen.namespace && policy.name == chosen.name)
-        });
+        let policy = chosen.and_then(|chosen| policies.iter().find(|policy| policy.is(&chosen)));
         let Some(policy) = policy else {
-            return Claimed::Free;
+            return Ok(Claimed::Free);
         };
-        let mut claim = Claim {
-            namespace: policy.namespace.clone(),
-            name: policy.name.clone(),
-            id: policy.id.clone(),
-            spec: policy.spec.clone(),
-        };
-        if let Some(standing) = standing {
-            binding::defer(&mut claim, template, standing);
+        let mut claim = policy.claim();
+        if let Some(since) = policy.lazy_since {
+            match standing.filter(|binding| binding.spec.placement.is_some()) {
+                Some(standing) => lazy::defer(&mut claim, object, template, standing),
+                None if template
+                    .resource_version
+                    .parse()
+                    .is_ok_and(|written: u64| written > since) => {}
+                None => {
+                    return Err(binding::full_name((&policy.namespace, &policy.name)));
+                }
+            }
         }
-        Claimed::By(Box::new(claim))
+        Ok(Claimed::By(Box::new(claim)))
+    }
+
+    /// Calls [`activated`](Self::activated) with the template's generation alone.
+    #[deprecated = "use `activated`, which sees every edit of the template"]
+    pub fn claim(&self, template: &Facts, standing: Option<&ResourceBinding>) -> Claimed {
+        self.activated(None, template, standing).unwrap_or_default()
     }
 }

@@ -1,5 +1,6 @@
 //! What of a template does not travel: what its own server keeps, and what a member fills in by itself.
 
+use evenkeel_shared::{job::GENERATED_LABELS, stamps};
 use serde_json::{Map, Value};
 
 const METADATA: &[&str] = &[
@@ -15,12 +16,10 @@ const METADATA: &[&str] = &[
     "finalizers",
 ];
 
-/// Labels and selector entries that a Job's controller makes.
-const JOB_LABELS: &[&str] = &[
-    "controller-uid",
-    "job-name",
-    "batch.kubernetes.io/controller-uid",
-    "batch.kubernetes.io/job-name",
+/// Annotations that describe one server's copy of an object. kubectl's can also fill the size limit of all annotations.
+const ANNOTATIONS: &[&str] = &[
+    "kubectl.kubernetes.io/last-applied-configuration",
+    stamps::RELEASED_FROM_ANNOTATION,
 ];
 
 /// Takes out of a template what must not be in a Work. Goes by the kind alone, as the reference does.
@@ -33,7 +32,10 @@ pub fn prune(object: &mut Value) {
             metadata.remove(*field);
         }
     }
+    remove(object, "/metadata/annotations", ANNOTATIONS);
     match object["kind"].as_str().unwrap_or_default() {
+        // The member's controller fills in the rules.
+        "ClusterRole" if object["aggregationRule"].is_object() => remove(object, "", &["rules"]),
         "Deployment" => remove(
             object,
             "/metadata/annotations",
@@ -65,13 +67,20 @@ pub fn prune(object: &mut Value) {
     }
 }
 
-/// A member makes its own selector; and when it removed the finished copy by itself, it would be created again and
-/// again.
+/// A member generates its own selector. The control plane acts on the TTL, after it has recorded the Job's result.
 fn job(object: &mut Value) {
     remove(object, "/spec", &["ttlSecondsAfterFinished"]);
     if object.pointer("/spec/manualSelector") != Some(&Value::Bool(true)) {
-        remove(object, "/spec/selector/matchLabels", JOB_LABELS);
-        remove(object, "/spec/template/metadata/labels", JOB_LABELS);
+        remove(object, "/spec/selector/matchLabels", &GENERATED_LABELS);
+        let selector = &object["spec"]["selector"];
+        let has_labels = selector["matchLabels"]
+            .as_object()
+            .is_some_and(|all| !all.is_empty());
+        // An apply of an empty selector would later remove the generated one, which is immutable.
+        if !has_labels && selector["matchExpressions"].get(0).is_none() {
+            remove(object, "/spec", &["selector"]);
+        }
+        remove(object, "/spec/template/metadata/labels", &GENERATED_LABELS);
     }
 }
 

@@ -15,7 +15,7 @@ use evenkeel_shared::{
 use super::{
     binding,
     decide::{Priority, Snapshot},
-    status,
+    jobs, status,
     template::Facts,
 };
 use crate::failover::PLACEMENT_PRODUCER;
@@ -110,7 +110,11 @@ impl<'a> Question<'a> {
 
     /// Where it goes.
     pub fn decide(&self, binding: &ResourceBinding, fleet: &[Arc<ClusterView>]) -> Decision {
-        self.ask(binding, |asked| decision::decide(asked, fleet))
+        let mut decision = self.ask(binding, |asked| decision::decide(asked, fleet));
+        if self.snapshot.template.is_some_and(jobs::is_indexed) {
+            jobs::keep_whole(&mut decision, &binding.spec);
+        }
+        decision
     }
 
     /// How what runs is spread, and up to `few` moves that make it better.

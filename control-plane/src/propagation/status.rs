@@ -9,28 +9,91 @@ use evenkeel_shared::{
     work::{Health, Work},
 };
 use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use serde_json::Value;
 
-use super::{aggregate::rollout, overrides::OverrideError, work::targets};
+use super::{aggregate::rollout, jobs::Assignment};
 
 /// What is said of a copy whose cluster is not Ready.
 pub const STALE: &str = "stale: the cluster is not Ready, this is what it reported last";
 /// What is said of a copy of which nothing was reported yet.
 pub const WAITING: &str = "the agent has not reported on it yet";
+/// What is said of a copy whose last report describes an earlier manifest.
+pub const OUTDATED: &str = "the agent has not applied the latest change yet";
+/// The same while dispatching to the cluster is suspended.
+pub const SUSPENDED: &str = "dispatching is suspended, so the latest change is not applied";
+/// The number of clusters that a condition names.
+const NAMED: usize = 5;
+
+/// The state of a binding's Works, as the planner knows it.
+#[derive(Clone, Debug, Default)]
+pub struct Delivery {
+    /// The clusters that are to have a Work.
+    pub targets: BTreeSet<String>,
+    /// The clusters whose Work does not hold the current manifest yet.
+    pub outdated: BTreeSet<String>,
+    /// Why a Work cannot be rendered or written, by cluster.
+    pub faults: BTreeMap<String, String>,
+    pub job: Assignment,
+}
+
+/// What is wrong in the clusters of a binding.
+#[derive(Clone, Debug, Default)]
+pub struct Problems {
+    /// A delivery has failed, as opposed to being under way.
+    pub has_failure: bool,
+    /// The `Degraded` conditions of the Works in Ready clusters, by cluster.
+    pub degraded: Vec<(String, Condition)>,
+}
+
+impl Problems {
+    pub fn of<'a>(
+        works: &BTreeMap<String, Work>,
+        delivery: &Delivery,
+        cluster: impl Fn(&str) -> Option<&'a ClusterView>,
+    ) -> Self {
+        let mut problems = Self {
+            has_failure: !delivery.faults.is_empty() || delivery.job.unassigned > 0,
+            degraded: Vec::new(),
+        };
+        for (name, work) in works {
+            if work.metadata.deletion_timestamp.is_some() || delivery.outdated.contains(name) {
+                continue;
+            }
+            let applied = work.current_condition(stamps::APPLIED);
+            problems.has_failure |= applied.is_some_and(|applied| applied.status != "True");
+            if let Some(degraded) = work.current_condition(stamps::DEGRADED)
+                && degraded.status == "True"
+                && cluster(name).is_some_and(|cluster| cluster.ready)
+            {
+                problems.degraded.push((name.clone(), degraded.clone()));
+            }
+        }
+        problems
+    }
+
+    /// Returns a sentence about the pods that do not run, if there are any.
+    pub fn degraded_message(&self) -> Option<String> {
+        let causes = self.degraded.iter();
+        let causes = causes.map(|(cluster, cause)| format!("{cluster} ({})", cause.message));
+        let causes: Vec<_> = causes.collect();
+        (!causes.is_empty()).then(|| format!("Pods do not run in {}", listed(causes)))
+    }
+}
 
 /// One item per Work that is to stay, sorted by cluster.
 ///
 /// A copy whose cluster is not Ready is shown as it was reported last, its health Unknown, and is called stale.
-pub fn aggregated<'a>(
+pub fn reports<'a>(
     works: impl IntoIterator<Item = (&'a str, &'a Work)>,
+    outdated: &BTreeSet<String>,
     cluster: impl Fn(&str) -> Option<&'a ClusterView>,
 ) -> Vec<AggregatedStatusItem> {
     let mut items = works
         .into_iter()
         .filter(|(_, work)| work.metadata.deletion_timestamp.is_none())
         .map(|(name, work)| {
-            let mut item = item(name, work);
+            let mut item = item(name, work, outdated.contains(name));
             if !cluster(name).is_some_and(|cluster| cluster.ready) {
                 item.health = Some(Health::Unknown);
                 item.applied_message = match item.applied_message.as_str() {
@@ -47,27 +110,35 @@ pub fn aggregated<'a>(
     items
 }
 
-fn item(cluster: &str, work: &Work) -> AggregatedStatusItem {
+/// `applied` and `health` describe the current manifest only. `status` is that of the member's object, whatever its manifest.
+fn item(cluster: &str, work: &Work, is_outdated: bool) -> AggregatedStatusItem {
     let status = work.status.as_ref();
-    let applied = status.and_then(|status| condition::find(&status.conditions, stamps::APPLIED));
+    let reported = status.and_then(|status| status.manifest_statuses.first());
     let mut item = AggregatedStatusItem {
         cluster_name: cluster.to_owned(),
+        status: reported.and_then(|reported| reported.status.clone()),
         health: Some(Health::Unknown),
         ..AggregatedStatusItem::default()
     };
-    match applied {
+    let was_reported =
+        status.is_some_and(|all| condition::find(&all.conditions, stamps::APPLIED).is_some());
+    let message = match work
+        .current_condition(stamps::APPLIED)
+        .filter(|_| !is_outdated)
+    {
         Some(applied) if applied.status == "True" => {
             item.applied = true;
-            if let Some(reported) = status.and_then(|status| status.manifest_statuses.first()) {
-                item.status.clone_from(&reported.status);
-                if let Some(health) = &reported.health {
-                    item.health = Some(health.clone());
-                }
-            }
+            item.health = reported
+                .and_then(|reported| reported.health.clone())
+                .or(item.health);
+            ""
         }
-        Some(applied) => item.applied_message.clone_from(&applied.message),
-        None => WAITING.clone_into(&mut item.applied_message),
-    }
+        Some(applied) => &applied.message,
+        None if work.spec.suspend_dispatching => SUSPENDED,
+        None if was_reported => OUTDATED,
+        None => WAITING,
+    };
+    message.clone_into(&mut item.applied_message);
     item
 }
 
@@ -145,11 +216,12 @@ pub fn countable(
 }
 
 /// The status of a binding as it is to be.
-pub fn wanted(
+pub fn render(
     binding: &ResourceBinding,
     decision: &Decision,
     items: Vec<AggregatedStatusItem>,
-    faults: &BTreeMap<String, OverrideError>,
+    delivery: &Delivery,
+    problems: &Problems,
     now: Timestamp,
 ) -> ResourceBindingStatus {
     let mut status = binding.status.clone().unwrap_or_default();
@@ -171,19 +243,35 @@ pub fn wanted(
         .scheduler_observed_affinity_name
         .clone_from(&decision.affinity_name);
 
-    let targets = targets(&binding.spec);
-    let applied = faults.is_empty()
-        && !targets.is_empty()
+    let Delivery { targets, job, .. } = delivery;
+    let applied = delivery.faults.is_empty()
+        && job.unassigned == 0
+        && !(targets.is_empty() && job.idle.is_empty())
         && items.len() == targets.len()
         && items
             .iter()
-            .all(|item| item.applied && targets.contains(item.cluster_name.as_str()));
+            .all(|item| item.applied && targets.contains(&item.cluster_name));
+    let mut success = "All works have been successfully applied".to_owned();
+    for (clusters, remark) in [
+        (&job.kept, "No cluster takes over the completions of"),
+        (&job.idle, "No part of the Job is left to run in"),
+    ] {
+        if !clusters.is_empty() {
+            success = format!(
+                "{success}. {remark} {}",
+                listed(clusters.iter().cloned().collect())
+            );
+        }
+    }
+    if !job.kept.is_empty() {
+        success += ", which keeps its part of the Job";
+    }
     let fully_applied = if applied {
         condition::new(
             stamps::FULLY_APPLIED,
             "True",
             stamps::REASON_FULLY_APPLIED,
-            "All works have been successfully applied",
+            &success,
             now,
         )
     } else {
@@ -191,22 +279,39 @@ pub fn wanted(
             stamps::FULLY_APPLIED,
             "False",
             stamps::REASON_NOT_FULLY_APPLIED,
-            &missing(&targets, &items, faults),
+            &missing(delivery, &items),
             now,
         )
     };
     condition::set(&mut status.conditions, fully_applied);
+    match problems.degraded.first().zip(problems.degraded_message()) {
+        Some(((_, first), message)) => {
+            let degraded = condition::new(stamps::DEGRADED, "True", &first.reason, &message, now);
+            condition::set(&mut status.conditions, degraded);
+        }
+        None => status
+            .conditions
+            .retain(|one| one.type_ != stamps::DEGRADED),
+    }
     status.aggregated_status = items;
     status
 }
 
 /// Which copies are missing, by name, and why where that is known; a handful of them.
-fn missing(
-    targets: &BTreeSet<&str>,
-    items: &[AggregatedStatusItem],
-    faults: &BTreeMap<String, OverrideError>,
-) -> String {
-    const NAMED: usize = 5;
+fn missing(delivery: &Delivery, items: &[AggregatedStatusItem]) -> String {
+    let Delivery {
+        targets,
+        faults,
+        job,
+        ..
+    } = delivery;
+    if job.unassigned > 0 {
+        return format!(
+            "No cluster runs {} of the Job's completions, because the shares of running Jobs cannot change; \
+             add a cluster to the placement",
+            job.unassigned
+        );
+    }
     if targets.is_empty() {
         return "No cluster is chosen".into();
     }
@@ -214,9 +319,7 @@ fn missing(
         .iter()
         .filter_map(
             |target| match items.iter().find(|item| item.cluster_name == **target) {
-                _ if faults.contains_key(*target) => {
-                    Some(format!("{target} ({})", faults[*target]))
-                }
+                _ if faults.contains_key(target) => Some(format!("{target} ({})", faults[target])),
                 None => Some(format!("{target} (no work yet)")),
                 Some(item) if item.applied => None,
                 Some(item) => Some(format!("{target} ({})", item.applied_message)),
@@ -226,16 +329,54 @@ fn missing(
     if missing.is_empty() {
         return "Works of former clusters are still being removed".into();
     }
-    let more = missing.len().saturating_sub(NAMED);
-    let mut named = missing
-        .into_iter()
-        .take(NAMED)
-        .collect::<Vec<_>>()
-        .join(", ");
-    if more > 0 {
-        named = format!("{named} and {more} more");
+    format!("Not applied in {}", listed(missing))
+}
+
+/// Joins the first few items, and counts the others.
+fn listed(mut items: Vec<String>) -> String {
+    let more = items.len().saturating_sub(NAMED);
+    items.truncate(NAMED);
+    match more {
+        0 => items.join(", "),
+        more => format!("{} and {more} more", items.join(", ")),
     }
-    format!("Not applied in {named}")
+}
+
+/// Calls [`reports`] for Works that all hold their current manifest.
+#[deprecated = "use `reports`, which knows of outdated Works"]
+pub fn aggregated<'a>(
+    works: impl IntoIterator<Item = (&'a str, &'a Work)>,
+    cluster: impl Fn(&str) -> Option<&'a ClusterView>,
+) -> Vec<AggregatedStatusItem> {
+    reports(works, &BTreeSet::new(), cluster)
+}
+
+/// Calls [`render`] without the problems of the clusters.
+#[deprecated = "use `render`, which reports why pods do not run"]
+pub fn wanted(
+    binding: &ResourceBinding,
+    decision: &Decision,
+    items: Vec<AggregatedStatusItem>,
+    faults: &BTreeMap<String, super::overrides::OverrideError>,
+    now: Timestamp,
+) -> ResourceBindingStatus {
+    let targets = super::work::targets(&binding.spec).into_iter();
+    let faults = faults
+        .iter()
+        .map(|(cluster, fault)| (cluster.clone(), fault.to_string()));
+    let delivery = Delivery {
+        targets: targets.map(str::to_owned).collect(),
+        faults: faults.collect(),
+        ..Delivery::default()
+    };
+    render(
+        binding,
+        decision,
+        items,
+        &delivery,
+        &Problems::default(),
+        now,
+    )
 }
 
 #[cfg(test)]

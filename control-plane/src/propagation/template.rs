@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 pub use evenkeel_placement::claim::is_template_kind;
 use evenkeel_placement::{claim::Template, decision::cells::Pod};
-use evenkeel_shared::{binding::ReplicaRequirements, names};
+use evenkeel_shared::binding::ReplicaRequirements;
 use serde_json::Value;
 
 use super::replicas::{pod, replicas, requirements};
@@ -77,9 +77,20 @@ impl Facts {
     }
 }
 
-/// Whether objects in a namespace are never propagated: the fleet's own namespaces, and Kubernetes'.
+/// Returns the group of an `apiVersion`. The core group is empty.
+pub fn group_of(api_version: &str) -> &str {
+    api_version.split_once('/').unwrap_or_default().0
+}
+
+/// Returns whether objects of a kind stand for a volume, whose data goes with them.
+pub fn is_volume(api_version: &str, kind: &str) -> bool {
+    api_version == "v1" && ["PersistentVolumeClaim", "PersistentVolume"].contains(&kind)
+}
+
+/// Returns whether a namespace is skipped by default.
+#[deprecated = "use `SkippedNamespaces::contains`, which follows the flag"]
 pub fn is_kept_here(namespace: &str) -> bool {
-    names::is_reserved_namespace(namespace) || namespace.starts_with("kube-")
+    super::skipped::SkippedNamespaces::default().contains(namespace)
 }
 
 #[cfg(test)]
@@ -96,10 +107,5 @@ mod tests {
         assert!(!is_template_kind("work.karmada.io", "Work"));
         assert!(!is_template_kind("apps.karmada.io", "WorkloadRebalancer"));
         assert!(!is_template_kind("topology.evenkeel.io", "ClusterTopology"));
-        assert!(is_kept_here("kube-system"));
-        assert!(is_kept_here("karmada-es-m1"));
-        assert!(is_kept_here("karmada-cluster"));
-        assert!(!is_kept_here("default"));
-        assert!(!is_kept_here("kubernetes"));
     }
 }

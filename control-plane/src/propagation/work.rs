@@ -5,11 +5,10 @@ use std::{
     sync::Arc,
 };
 
-use evenkeel_placement::{division::completions, fleet::ClusterView};
+use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
-    binding::{ResourceBinding, ResourceBindingSpec, TargetCluster},
+    binding::{ResourceBinding, ResourceBindingSpec},
     names,
-    placement::ReplicaSchedulingType,
     policy::ConflictResolution,
     stamps,
     topology::REPORT_CELLS_ANNOTATION,
@@ -20,9 +19,11 @@ use sha2::{Digest, Sha256};
 
 use super::{
     binding::{id_label, is_suspended, permanent_id, references},
+    jobs,
     overrides::{self, OverrideError, Policy},
     prune::prune,
     replicas::{complete, replicas, revise},
+    template::is_volume,
 };
 use crate::failover::{preserve, tasks};
 
@@ -48,65 +49,36 @@ pub fn wanted_in(binding: &ResourceBindingSpec) -> BTreeSet<&str> {
         .collect()
 }
 
-/// What each cluster sees to of a Job's completions; empty for what has none, and where all are copied everywhere.
-/// `works`: the binding's, by cluster.
-pub fn completions(
-    template: &Value,
-    binding: &ResourceBindingSpec,
-    works: &BTreeMap<String, Work>,
-) -> BTreeMap<String, i64> {
-    let placement = binding.placement.as_ref();
-    let is_copied = placement.is_none_or(|placement| {
-        let strategy = placement.replica_scheduling.as_ref();
-        let divided = strategy.is_some_and(|strategy| {
-            strategy.replica_scheduling_type != Some(ReplicaSchedulingType::Duplicated)
-        });
-        let whole = |target: &TargetCluster| target.replicas == binding.replicas;
-        // Those of the template may spread it as well.
-        !divided
-            && placement.topology_spread_constraints.is_empty()
-            && binding.clusters.iter().all(whole)
-    });
-    if is_copied || template["kind"] != "Job" {
-        return BTreeMap::new();
-    }
-    let Some(wanted) = completions::wanted(template).ok().flatten() else {
-        return BTreeMap::new();
-    };
-    let held = works
-        .iter()
-        .filter(|(_, work)| work.metadata.deletion_timestamp.is_none())
-        .filter_map(|(cluster, work)| {
-            let manifest = work.spec.workload.manifests.first()?;
-            let share = completions::wanted(manifest).ok().flatten()?;
-            Some((cluster.as_str(), share))
-        })
-        .collect();
-    let uid = &binding.resource.uid;
-    completions::divide_on(wanted, &binding.clusters, &held, uid)
-        .into_iter()
-        .collect()
+/// The parts of a Work that depend on the other Works of its cluster and its binding.
+#[derive(Clone, Copy, Debug)]
+pub struct Slot<'a> {
+    /// The Work's name.
+    pub name: &'a str,
+    /// Its share of a Job's completions.
+    pub completions: Option<i64>,
+    /// The Work that exists.
+    pub standing: Option<&'a Work>,
 }
 
 /// The Work of a binding in a cluster, as it is to be. What others put on the one that stands stays. `metadata`: the
-/// template's; `pruned`: the template without what does not travel; `completions`: as [`completions`] gives them.
+/// template's; `pruned`: the template without what does not travel.
 ///
 /// # Errors
 /// An override policy cannot be applied: there is no copy rather than a wrong one.
-pub fn wanted(
+pub fn render(
     metadata: &Value,
     pruned: &Value,
     binding: &ResourceBinding,
     cluster: &ClusterView,
     overrides: &[Arc<Policy>],
-    completions: &BTreeMap<String, i64>,
-    standing: Option<&Work>,
+    slot: Slot<'_>,
 ) -> Result<Work, OverrideError> {
+    let (name, standing) = (slot.name.to_owned(), slot.standing);
     let (view, cluster) = (cluster, cluster.name.as_str());
     let mut copy = pruned.clone();
     divide(&mut copy, &binding.spec, cluster);
-    if let Some(share) = completions.get(cluster) {
-        complete(&mut copy, *share);
+    if let Some(share) = slot.completions {
+        complete(&mut copy, share);
     }
     let state = preserve::labels(&binding.spec, cluster);
     if !state.is_empty() {
@@ -116,13 +88,16 @@ pub fn wanted(
     let applied = overrides::apply(&mut copy, overrides.iter().map(Arc::as_ref), view)?;
     let reference = &binding.spec.resource;
     let namespace = names::execution_namespace(cluster);
-    let name = names::work_name(&reference.kind, &reference.name, &reference.namespace);
     let work_id = standing
         .and_then(|work| work.metadata.labels.as_ref()?.get(stamps::WORK_ID_LABEL))
         .cloned()
         .unwrap_or_else(|| derived_id(permanent_id(binding), cluster));
-    let conflict = match binding.spec.conflict_resolution {
-        Some(ConflictResolution::Overwrite) => stamps::CONFLICT_OVERWRITE,
+    let own = copy["metadata"]["annotations"][stamps::CONFLICT_RESOLUTION_ANNOTATION].as_str();
+    // The template's annotation wins over the policy. A value that is neither of the two takes nothing over.
+    let conflict = match (own, &binding.spec.conflict_resolution) {
+        (Some(stamps::CONFLICT_OVERWRITE), _) | (None, Some(ConflictResolution::Overwrite)) => {
+            stamps::CONFLICT_OVERWRITE
+        }
         _ => stamps::CONFLICT_ABORT,
     };
     let ids = BTreeMap::from([
@@ -150,6 +125,10 @@ pub fn wanted(
     standing_notes.retain(|key, _| !overrides::NOTES.contains(&key.as_str()));
     standing_notes.extend(notes.clone());
     standing_notes.extend(overrides::notes(&applied));
+    let share = slot.completions.or(pruned["spec"]["completions"].as_i64());
+    if let Some(share) = share.filter(|_| evenkeel_shared::job::is_job(pruned)) {
+        standing_notes.insert(jobs::SHARE_ANNOTATION.to_owned(), share.to_string());
+    }
     let placement = binding.spec.placement.as_ref();
     let spreads = placement.is_some_and(|placement| {
         !placement.topology_spread_constraints.is_empty()
@@ -176,9 +155,48 @@ pub fn wanted(
             manifests: vec![manifest],
         },
         suspend_dispatching: is_suspended(&binding.spec, cluster),
-        preserve_resources_on_deletion: binding.spec.preserve_resources_on_deletion == Some(true),
+        // A volume survives every end of its Work, until the deletion of its template clears this field.
+        preserve_resources_on_deletion: binding.spec.preserve_resources_on_deletion == Some(true)
+            || is_volume(&reference.api_version, &reference.kind),
     };
     Ok(work)
+}
+
+/// Calls [`render`] with Karmada's name for the Work.
+///
+/// # Errors
+/// An override policy cannot be applied.
+#[deprecated = "use `render`, which takes a name that is valid and unique"]
+pub fn wanted(
+    metadata: &Value,
+    pruned: &Value,
+    binding: &ResourceBinding,
+    cluster: &ClusterView,
+    overrides: &[Arc<Policy>],
+    completions: &BTreeMap<String, i64>,
+    standing: Option<&Work>,
+) -> Result<Work, OverrideError> {
+    let resource = &binding.spec.resource;
+    let slot = Slot {
+        name: &names::work_name(&resource.kind, &resource.name, &resource.namespace),
+        completions: completions.get(&cluster.name).copied(),
+        standing,
+    };
+    render(metadata, pruned, binding, cluster, overrides, slot)
+}
+
+/// Returns a Job's completions by cluster.
+#[deprecated = "use `jobs::assign`, which knows where the Job has finished"]
+pub fn completions(
+    template: &Value,
+    binding: &ResourceBindingSpec,
+    works: &BTreeMap<String, Work>,
+) -> BTreeMap<String, i64> {
+    let binding = ResourceBinding {
+        spec: binding.clone(),
+        ..ResourceBinding::default()
+    };
+    jobs::assign(template, &binding, works).completions
 }
 
 /// How many replicas a copy asks for once override policies are applied; `None`: it has none, or nobody can say.

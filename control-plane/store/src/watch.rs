@@ -44,6 +44,8 @@ pub struct Watch {
     queue: Arc<Queue>,
     scope: Scope,
     after: Revision,
+    /// The revision of the last event that was taken from the queue.
+    taken: Revision,
     /// What had happened before the subscription.
     past: std::vec::IntoIter<Arc<Event>>,
 }
@@ -61,6 +63,7 @@ impl Watch {
             queue,
             scope,
             after,
+            taken: Revision(0),
             past: past.into_iter(),
         }
     }
@@ -79,16 +82,18 @@ impl Watch {
             }
             return Poll::Ready(Some(Ok(Arc::unwrap_or_clone(event))));
         }
-        self.queue
-            .poll(cx)
-            .map(|event| event.map(|event| event.map(Arc::unwrap_or_clone)))
+        let polled = self.queue.poll(cx);
+        if let Poll::Ready(Some(Ok(event))) = &polled {
+            self.taken = event.revision;
+        }
+        polled.map(|event| event.map(|event| event.map(Arc::unwrap_or_clone)))
     }
 
     /// How far this watch has come, for bookmarks: every event up to this revision was taken. `None` while events
     /// wait, and before a start in the future.
     pub fn progress(&self) -> Option<Revision> {
         // Read before the look at the queue: events are in the queues before the revision is told.
-        let published = self.cache.revision();
+        let published = self.cache.revision().max(self.taken);
         let drained = self.past.len() == 0 && self.queue.is_drained();
         (drained && published >= self.after).then_some(published)
     }

@@ -1,9 +1,7 @@
 //! The conformance suite: reads, writes, watches and what outlives a restart, the same on every engine. `model` is its
 //! other half: random operations against an in-memory model.
 
-mod common;
-
-use common::{
+use crate::common::{
     homes::{Home, Opened, engines},
     *,
 };

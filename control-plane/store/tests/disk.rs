@@ -1,11 +1,9 @@
 //! What outlives a process: reopening, damage, backups, checkpoints.
 
-mod common;
-
 use std::{path::Path, time::Duration};
 
+use crate::common::*;
 use bytes::Bytes;
-use common::*;
 use evenkeel_store::{
     EventKind, ListQuery, OpenError, Revision, Scope, Store, StoreOptions, restore,
     restore::REVISION_GAP,

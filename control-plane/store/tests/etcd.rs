@@ -2,11 +2,9 @@
 //! users, bad options.
 #![cfg(feature = "etcd")]
 
-mod common;
-
 use std::time::Duration;
 
-use common::{
+use crate::common::{
     etcd::{Etcd, Proxy, free, open, options_for, recovered, shared},
     *,
 };
@@ -24,7 +22,7 @@ async fn caught_up(store: &Store, with: &Store) {
 
 #[tokio::test]
 async fn stores_on_one_prefix_see_each_others_writes_and_refuse_what_is_stale() {
-    let Some(address) = shared() else { return };
+    let address = shared();
     let etcd = options_for(address);
     let [one, two] = [open(&etcd, &options()).await, open(&etcd, &options()).await];
     let elsewhere = open(&options_for(address), &options()).await;
@@ -57,7 +55,7 @@ async fn stores_on_one_prefix_see_each_others_writes_and_refuse_what_is_stale() 
 
 #[tokio::test]
 async fn a_renewal_writes_nothing_to_etcd() {
-    let Some(address) = shared() else { return };
+    let address = shared();
     let etcd = options_for(address);
     let mut often = options();
     often.checkpoint_interval = Duration::from_millis(1);
@@ -80,7 +78,7 @@ async fn a_renewal_writes_nothing_to_etcd() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changes_that_were_compacted_away_unseen_are_told_all_the_same() {
-    let Some(address) = shared() else { return };
+    let address = shared();
     let direct = options_for(address);
     let proxy = Proxy::before(address);
     let through = EtcdOptions {
@@ -169,7 +167,7 @@ fn impatient(etcd: &EtcdOptions) -> EtcdOptions {
 /// Regression: a control plane did not start when the member that it happened to ask first was down.
 #[tokio::test]
 async fn a_store_opens_at_the_first_try_while_some_members_are_down() {
-    let Some(address) = shared() else { return };
+    let address = shared();
     let mut etcd = options_for(address);
     open(&etcd, &options()).await;
     etcd.endpoints
@@ -182,7 +180,7 @@ async fn a_store_opens_at_the_first_try_while_some_members_are_down() {
 
 #[tokio::test]
 async fn an_etcd_that_is_not_there_is_told_and_another_endpoint_is_used() {
-    let Some(address) = shared() else { return };
+    let address = shared();
     let nobody = free();
     let mut etcd = options_for(address);
     etcd.endpoints = vec![format!("http://{nobody}")];
@@ -206,7 +204,7 @@ async fn an_etcd_that_is_not_there_is_told_and_another_endpoint_is_used() {
 
 #[tokio::test]
 async fn a_user_is_named_to_etcd_and_its_token_renewed() {
-    let Some(own) = Etcd::start() else { return };
+    let own = Etcd::start();
     let mut etcd = options_for(own.address);
     let store = open(&etcd, &options()).await;
     store.close().await.expect("closed");
@@ -230,7 +228,7 @@ async fn a_user_is_named_to_etcd_and_its_token_renewed() {
 
 #[tokio::test]
 async fn what_is_no_object_and_what_has_another_format_is_refused() {
-    let Some(own) = Etcd::start() else { return };
+    let own = Etcd::start();
     let etcd = options_for(own.address);
     let store = open(&etcd, &options()).await;
     let pod = Key::new(Resource::new("", "pods"), Some("n"), "a");
@@ -278,9 +276,7 @@ async fn bad_options_are_refused() {
 
 #[tokio::test]
 async fn a_full_etcd_refuses_writes_and_goes_on_reading() {
-    let Some(own) = Etcd::start_with("http", &["--quota-backend-bytes", "1048576"]) else {
-        return;
-    };
+    let own = Etcd::start_with("http", &["--quota-backend-bytes", "1048576"]);
     let reader = open(&options_for(own.address), &options()).await;
     let full = options_for(own.address);
     let store = open(&full, &options()).await;
@@ -312,9 +308,7 @@ async fn a_full_etcd_refuses_writes_and_goes_on_reading() {
 /// Regression: compaction went by time alone, and a busy fleet used up etcd's quota between two of them.
 #[tokio::test]
 async fn many_times_the_quota_can_be_written_before_compaction_is_due_by_time() {
-    let Some(own) = Etcd::start_with("http", &["--quota-backend-bytes", "33554432"]) else {
-        return;
-    };
+    let own = Etcd::start_with("http", &["--quota-backend-bytes", "33554432"]);
     let mut etcd = options_for(own.address);
     etcd.compaction = Some(Retention {
         bytes: 1 << 20,
@@ -330,7 +324,7 @@ async fn many_times_the_quota_can_be_written_before_compaction_is_due_by_time() 
 
 #[tokio::test]
 async fn a_body_larger_than_etcd_takes_is_refused_and_nothing_else_is() {
-    let Some(address) = shared() else { return };
+    let address = shared();
     let store = open(&options_for(address), &options()).await;
     let a = key("n", "a");
     let at = created(&store, &a, "1").await;
@@ -393,9 +387,7 @@ async fn both_sides_show_certificates_and_refuse_strangers() {
         &file("ca.crt", &ca),
         "--client-cert-auth",
     ];
-    let Some(own) = Etcd::start_with("https", &flags) else {
-        return;
-    };
+    let own = Etcd::start_with("https", &flags);
     let mut etcd = options_for(own.address);
     etcd.endpoints = vec![format!("https://{}", own.address)];
     etcd.ca = Some(ca.into_bytes());
@@ -424,7 +416,7 @@ async fn both_sides_show_certificates_and_refuse_strangers() {
 /// Regression: what one process had been told is done was not there for a moment when it was asked for through another.
 #[tokio::test]
 async fn a_store_that_has_caught_up_shows_what_others_were_told_is_done() {
-    let Some(address) = shared() else { return };
+    let address = shared();
     let etcd = options_for(address);
     let [one, two] = [open(&etcd, &options()).await, open(&etcd, &options()).await];
     let stranger = open(&options_for(address), &options()).await;
@@ -444,7 +436,7 @@ async fn a_store_that_has_caught_up_shows_what_others_were_told_is_done() {
 /// Regression: the watch stayed with a member that was cut off for up to 15 s, and so long no write was acknowledged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_falls_silent_is_left_for_another_one() {
-    let Some(address) = shared() else { return };
+    let address = shared();
     let members = [Proxy::before(address), Proxy::before(address)];
     let mut etcd = options_for(address);
     let endpoints = members.iter().map(|member| member.address);
@@ -471,7 +463,7 @@ async fn a_member_that_falls_silent_is_left_for_another_one() {
 
 #[tokio::test]
 async fn a_store_that_is_cut_off_says_for_how_long_and_shows_nothing_as_new() {
-    let Some(address) = shared() else { return };
+    let address = shared();
     let proxy = Proxy::before(address);
     let mut etcd = options_for(proxy.address);
     etcd.deadline = Duration::from_millis(200);

@@ -1,7 +1,5 @@
 //! kill -9 of a process that writes: what it acknowledged is there, and revisions go on.
 
-mod common;
-
 use std::{
     collections::HashMap,
     io::{BufRead as _, BufReader, Write as _},
@@ -9,7 +7,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use common::*;
+use crate::common::*;
 use evenkeel_store::{EventKind, Key, Revision, Store};
 
 const DIRECTORY: &str = "EVENKEEL_STORE_KILL_DIR";
@@ -71,7 +69,12 @@ fn run_and_kill(
     acknowledgements: usize,
 ) -> (HashMap<String, usize>, Revision) {
     let mut child = Command::new(std::env::current_exe().expect("this test"))
-        .args(["--ignored", "--exact", "write_until_killed", "--nocapture"])
+        .args([
+            "--ignored",
+            "--exact",
+            "kill::write_until_killed",
+            "--nocapture",
+        ])
         .env(DIRECTORY, dir)
         .env(ROUND, round.to_string())
         .stdout(Stdio::piped())

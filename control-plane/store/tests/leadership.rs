@@ -1,10 +1,8 @@
 //! Several processes on one store: who leads, what a former leader can still do, and what they tell one another.
 
-mod common;
-
 use std::time::Duration;
 
-use common::{homes::engines, *};
+use crate::common::{homes::engines, *};
 use evenkeel_store::Store;
 use tokio::time::Instant;
 
@@ -49,14 +47,14 @@ async fn who_is_alone_leads_at_once_and_decides() {
 
 #[cfg(feature = "etcd")]
 mod shared {
-    use common::etcd::{Proxy, open, options_for, shared};
+    use crate::common::etcd::{Proxy, open, options_for, shared};
     use evenkeel_store::CommitError;
 
     use super::*;
 
     #[tokio::test]
     async fn one_leads_and_the_next_one_does_as_soon_as_it_resigns() {
-        let Some(address) = shared() else { return };
+        let address = shared();
         let etcd = options_for(address);
         let [one, two] = [open(&etcd, &options()).await, open(&etcd, &options()).await];
         let first = in_time("one leads", one.campaign("one")).await;
@@ -78,7 +76,7 @@ mod shared {
 
     #[tokio::test]
     async fn who_is_not_heard_of_is_followed_within_five_seconds_and_changes_nothing_more() {
-        let Some(address) = shared() else { return };
+        let address = shared();
         let proxy = Proxy::before(address);
         let mut cut_off = options_for(proxy.address);
         let one = open(&cut_off, &options()).await;
@@ -102,7 +100,7 @@ mod shared {
         .await;
 
         proxy.set_down(false);
-        common::etcd::recovered(&one).await;
+        crate::common::etcd::recovered(&one).await;
         let late = one.commit_as(first.fence(), vec![create(&key("n", "a"), "1")]);
         assert!(late.await.is_err());
         in_time("one knows", first.lost()).await;
@@ -119,7 +117,7 @@ mod shared {
 
     #[tokio::test]
     async fn of_two_that_begin_together_one_decides_and_both_know() {
-        let Some(address) = shared() else { return };
+        let address = shared();
         let etcd = options_for(address);
         let [one, two] = [open(&etcd, &options()).await, open(&etcd, &options()).await];
         let (first, second) = tokio::join!(
@@ -145,7 +143,7 @@ mod shared {
     /// Regression: it stood by behind its own key and renewed that key's lease, so that nobody ever led again.
     #[tokio::test]
     async fn who_won_without_hearing_of_it_leads_with_its_next_try() {
-        let Some(address) = shared() else { return };
+        let address = shared();
         let store = open(&options_for(address), &options()).await;
         drop(in_time("it wins", store.campaign("one")).await);
         let leadership = in_time("it leads", store.campaign("one")).await;

@@ -1,8 +1,6 @@
 //! Everything arrives in another store, and nothing is mistaken for what was there before.
 
-mod common;
-
-use common::{homes::Home, *};
+use crate::common::{homes::Home, *};
 use evenkeel_store::{MigrateError, migrate, migrate_into};
 
 #[tokio::test]

@@ -1,11 +1,9 @@
 //! The conformance suite, by properties: whatever is done to a store, in whatever order, it gives what the model gives,
 //! on every engine.
 
-mod common;
-
 use std::collections::BTreeMap;
 
-use common::{homes::Home, *};
+use crate::common::{homes::Home, *};
 use evenkeel_store::{
     CommitError, EventKind, ListQuery, Precondition, Revision, Scope, Store, StoreOptions, Watch,
 };

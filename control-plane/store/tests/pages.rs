@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use evenkeel_store::{ListQuery, Listing, Object, Scope, Store};
 
-mod common;
-
-use common::{all, commit_one, created, delete, key, options, pods, update};
+use crate::common::{all, commit_one, created, delete, key, options, pods, update};
 
 /// More than a list looks at in one go, so that pages are made of pieces.
 const OBJECTS: usize = 1000;

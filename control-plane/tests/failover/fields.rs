@@ -7,7 +7,7 @@ use evenkeel_control_plane::kinds;
 use evenkeel_shared::{policy::PropagationSpec, shape::Shape};
 use serde_json::{Value, json};
 
-use crate::world::{ROW, World};
+use crate::failover::world::{ROW, World};
 
 /// What becomes of a field.
 enum Fate {

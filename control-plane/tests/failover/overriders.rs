@@ -11,7 +11,7 @@ use evenkeel_placement::{claim::Template, fleet::ClusterView};
 use evenkeel_shared::{overrides::OverrideSpec, policy::ClusterTaintPolicySpec, shape::Shape};
 use serde_json::{Value, json};
 
-use crate::fields::leaves;
+use crate::failover::fields::leaves;
 
 /// A field, and two values of what it is in.
 type Row = (&'static str, Value, Value);
@@ -255,7 +255,7 @@ fn selectors() -> Vec<Row> {
         (
             "apiVersion",
             base.clone(),
-            other("apiVersion", "apps/v2".into()),
+            other("apiVersion", "example.test/v1".into()),
         ),
         ("kind", base.clone(), other("kind", "Job".into())),
         (

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::world::{GRACE, RULES, START, World};
+use crate::failover::world::{GRACE, RULES, START, World};
 
 fn one_of_many() -> serde_json::Value {
     json!({"placement": {"spreadConstraints": [{"spreadByField": "cluster", "minGroups": 1, "maxGroups": 1}]}})
@@ -188,7 +188,7 @@ fn replicas_that_move_to_a_standing_copy_run_there_first() {
     assert_eq!(world.copies(), ["m0", "m1"]);
     world.claim.spec = serde_json::from_value(among(&["m1"])).unwrap();
     world.dirty = true;
-    world.run(crate::world::START - 1);
+    world.run(crate::failover::world::START - 1);
     assert_eq!(world.placement(), ["m1"]);
     assert_eq!(world.copies(), ["m0", "m1"]);
     world.run(5);

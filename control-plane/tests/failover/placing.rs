@@ -6,7 +6,7 @@ use evenkeel_shared::{policy::PropagationSpec, stamps, validate};
 use k8s_openapi::{api::core::v1::Taint, apimachinery::pkg::apis::meta::v1::Time};
 use serde_json::{Value, json};
 
-use crate::world::{GRACE, RULES, START, World};
+use crate::failover::world::{GRACE, RULES, START, World};
 
 /// The paths of what is refused of a policy.
 fn refused(spec: &Value) -> Vec<String> {
@@ -157,8 +157,9 @@ fn what_is_accepted_of_groups_works() {
         &spread(json!({"spreadByField": "cluster", "minGroups": 2})),
     );
     assert_eq!(world.placement(), ["m0", "m1", "m2", "m3"]);
-    let by_label =
-        spread(json!({"spreadByLabel": crate::world::ROW, "minGroups": 1, "maxGroups": 1}));
+    let by_label = spread(
+        json!({"spreadByLabel": crate::failover::world::ROW, "minGroups": 1, "maxGroups": 1}),
+    );
     assert_eq!(refused(&by_label), Vec::<String>::new());
     let world = World::new(4, 1, &by_label);
     let rows: Vec<bool> = world

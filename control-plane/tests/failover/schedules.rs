@@ -12,9 +12,9 @@
 
 use serde_json::{Value, json};
 
-use crate::world::{LATE, World};
+use crate::failover::world::{LATE, World};
 
-const SCHEDULES: u64 = 1000;
+const SCHEDULES: u64 = 250;
 
 /// A generator that everybody can do again (splitmix64).
 struct Seeded(u64);

@@ -5,7 +5,7 @@ use evenkeel_shared::stamps;
 use k8s_openapi::api::core::v1::Taint;
 use serde_json::{Value, json};
 
-use crate::{
+use crate::failover::{
     schedules::run_with,
     world::{GRACE, START, World},
 };

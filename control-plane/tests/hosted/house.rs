@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 use tokio::{task::JoinHandle, time::Instant};
 use tokio_util::sync::CancellationToken;
 
-use crate::sky::Sky;
+use crate::hosted::sky::Sky;
 
 pub const INTERVAL: Duration = Duration::from_mins(5);
 

@@ -6,7 +6,7 @@ use evenkeel_shared::hosted::Provider;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::{
+use crate::hosted::{
     house::{House, INTERVAL},
     sky::Mood,
 };

@@ -3,7 +3,7 @@
 use evenkeel_hosted::provider::Class;
 use serde_json::{Value, json};
 
-use crate::{
+use crate::hosted::{
     A_WHILE, SOON,
     house::{House, condition},
     is_active,

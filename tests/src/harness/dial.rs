@@ -10,15 +10,14 @@ const LIBRARY: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1";
 pub struct Dial(PathBuf);
 
 impl Dial {
-    /// One that keeps its time in this file, and is right. `None`, and loudly so, where the library is not there.
-    pub fn new(file: PathBuf) -> Option<Self> {
+    /// One that keeps its time in this file, and is right. Skips the test where the library is not there.
+    pub fn new(file: PathBuf) -> Self {
         if !Path::new(LIBRARY).exists() {
-            eprintln!("!!! no faketime here: what sets clocks is SKIPPED");
-            return None;
+            super::skip::missing("faketime");
         }
         let dial = Self(file);
         dial.set("+0");
-        Some(dial)
+        dial
     }
 
     /// How far it is off from now on: `+1h`, `-4m`.

@@ -28,20 +28,17 @@ fn copy(from: &Path, to: &Path) {
 }
 
 impl Disk {
-    /// Whether this user may mount one. Loud where not.
-    pub fn can_be_made() -> bool {
+    /// Skips the test unless this user may mount one.
+    pub fn require_mount() {
         let folder = super::Folder::new();
         let mounted = Command::new("mount")
             .args(["-t", "tmpfs", "-o", "size=4k", "evenkeel"])
             .arg(folder.path())
             .output();
-        let mounted = mounted.is_ok_and(|output| output.status.success());
-        if mounted {
-            let _ = Command::new("umount").arg(folder.path()).status();
-        } else {
-            eprintln!("!!! nothing can be mounted here: what needs a full disk is SKIPPED");
+        if !mounted.is_ok_and(|output| output.status.success()) {
+            super::skip::unsupported("this user may not mount a tmpfs");
         }
-        mounted
+        let _ = Command::new("umount").arg(folder.path()).status();
     }
 
     /// Takes the place of a folder, with what is in it and room for more.

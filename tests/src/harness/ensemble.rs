@@ -48,8 +48,8 @@ impl Fault {
 }
 
 impl Ensemble {
-    /// `None`, and loudly so, where there is no etcd, or no network of its own is allowed.
-    pub async fn start(timings: Timings) -> Option<Self> {
+    /// Skips the test where there is no etcd, or no network of its own is allowed.
+    pub async fn start(timings: Timings) -> Self {
         Self::start_with(timings, &[], |_| Vec::new()).await
     }
 
@@ -58,17 +58,17 @@ impl Ensemble {
         timings: Timings,
         etcd: &[&str],
         variables: impl Fn(usize) -> Vec<(String, String)>,
-    ) -> Option<Self> {
-        let mut members = Machine::network(2 * u8::try_from(SIZE).unwrap_or_default())?;
+    ) -> Self {
+        let mut members = Machine::network(2 * u8::try_from(SIZE).unwrap_or_default());
         let machines = members.split_off(SIZE);
-        let etcd = Etcd::start_on(members, etcd)?;
+        let etcd = Etcd::start_on(members, etcd);
         let mut replicas = Vec::new();
         for (at, machine) in machines.into_iter().enumerate() {
             let replica =
                 ControlPlane::start_on(machine, variables(at), timings, &[&etcd.flag()]).await;
             replicas.push(replica);
         }
-        Some(Self { replicas, etcd })
+        Self { replicas, etcd }
     }
 
     /// Lets something happen.

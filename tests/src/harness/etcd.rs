@@ -26,19 +26,19 @@ pub struct Member {
 }
 
 impl Etcd {
-    /// One member. `None`, and loudly so, when there is no etcd on this machine.
-    pub fn start() -> Option<Self> {
+    /// One member. Skips the test when there is no etcd on this machine.
+    pub fn start() -> Self {
         Self::start_with(&[])
     }
 
     /// The same with further flags.
-    pub fn start_with(flags: &[&str]) -> Option<Self> {
+    pub fn start_with(flags: &[&str]) -> Self {
         let loopback = || SocketAddr::from(([127, 0, 0, 1], free_port()));
         Self::start_at(vec![(loopback(), loopback(), None)], flags)
     }
 
     /// A member on each machine, with further flags.
-    pub fn start_on(machines: Vec<Machine>, flags: &[&str]) -> Option<Self> {
+    pub fn start_on(machines: Vec<Machine>, flags: &[&str]) -> Self {
         let places = machines.into_iter().map(|machine| {
             let at = |port| SocketAddr::from((machine.address, port));
             (at(2379), at(2380), Some(machine))
@@ -46,10 +46,8 @@ impl Etcd {
         Self::start_at(places.collect(), flags)
     }
 
-    fn start_at(
-        places: Vec<(SocketAddr, SocketAddr, Option<Machine>)>,
-        flags: &[&str],
-    ) -> Option<Self> {
+    fn start_at(places: Vec<(SocketAddr, SocketAddr, Option<Machine>)>, flags: &[&str]) -> Self {
+        super::skip::require_program("etcd");
         let all: Vec<_> = places
             .iter()
             .enumerate()
@@ -82,12 +80,8 @@ impl Etcd {
                 })
             })
             .collect::<std::io::Result<_>>();
-        match members {
-            Ok(members) => Some(Self { members }),
-            Err(error) => {
-                eprintln!("!!! no etcd here ({error}): what needs it is SKIPPED");
-                None
-            }
+        Self {
+            members: members.unwrap_or_else(|error| panic!("failed to start etcd: {error}")),
         }
     }
 

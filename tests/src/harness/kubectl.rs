@@ -27,22 +27,9 @@ pub struct Printed {
 }
 
 impl Kubectl {
-    /// Whether kubectl is on this machine. Says so loudly when not.
-    pub fn is_there() -> bool {
-        let there = std::process::Command::new("kubectl")
-            .args(["version", "--client"])
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .status()
-            .is_ok_and(|status| status.success());
-        if !there {
-            eprintln!("SKIPPED: kubectl is not on this machine");
-        }
-        there
-    }
-
     /// `home` takes the discovery cache.
     pub fn new(kubeconfig: &Path, home: &Path) -> Self {
+        super::skip::require_program("kubectl");
         Self {
             kubeconfig: kubeconfig.into(),
             home: home.into(),

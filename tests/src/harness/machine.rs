@@ -30,16 +30,13 @@ fn ip(arguments: &str) -> Result<String, String> {
 }
 
 impl Machine {
-    /// So many, that reach one another and are reached from here. One call for each test process. `None`, and loudly so, where
+    /// So many, that reach one another and are reached from here. One call for each test process. Skips the test where
     /// that is not allowed.
-    pub fn network(count: u8) -> Option<Vec<Self>> {
-        match Self::try_network(count) {
-            Ok(machines) => Some(machines),
-            Err(why) => {
-                eprintln!("!!! no network of its own ({why}): what needs one is SKIPPED");
-                None
-            }
-        }
+    pub fn network(count: u8) -> Vec<Self> {
+        super::skip::require_program("ip");
+        Self::try_network(count).unwrap_or_else(|why| {
+            super::skip::unsupported(&format!("no network namespaces: {why}"))
+        })
     }
 
     fn try_network(count: u8) -> Result<Vec<Self>, String> {

@@ -2,8 +2,8 @@
 //! wait has a deadline, and whatever was started ends when its handle is dropped. When a test fails, the ends of the
 //! programs' logs are shown.
 //!
-//! `EVENKEEL_TEST_KUBECONFIG` names the kubeconfig of a real cluster: [`target::Target::start`] then hands that out in
-//! place of a simulated member, and [`server::Server::start`] in place of a control plane.
+//! [`target::Target::real`] is a real Kubernetes member. `EVENKEEL_TEST_KUBECONFIG` names the kubeconfig of another cluster,
+//! which [`target::Target::start`] then hands out in place of a simulated member, and [`server::Server::start`] in place of a control plane.
 
 pub mod agent;
 pub mod control_plane;
@@ -16,7 +16,9 @@ pub mod link;
 pub mod machine;
 pub mod pod;
 pub mod process;
+pub mod rbac;
 pub mod server;
+pub mod skip;
 pub mod target;
 pub mod terms;
 pub mod transcript;

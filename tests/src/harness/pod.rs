@@ -25,8 +25,8 @@ pub struct ServiceAccount {
 }
 
 impl ServiceAccount {
-    /// Whether this machine lets us make such surroundings. Says so loudly when not.
-    pub fn can_be_given() -> bool {
+    /// Skips the test unless this machine lets a process have the files of a pod.
+    pub fn require_mount_namespace() {
         let tried = Command::new("unshare")
             .args([
                 "--map-root-user",
@@ -38,16 +38,18 @@ impl ServiceAccount {
                 "/var/run",
             ])
             .output();
-        let can = tried.is_ok_and(|output| output.status.success());
-        if !can {
-            eprintln!("SKIPPED: unshare cannot make a mount namespace on this machine");
+        if !tried.is_ok_and(|output| output.status.success()) {
+            super::skip::unsupported("unshare cannot make a mount namespace on this machine");
         }
-        can
     }
 
     /// That of an account in the member, with a new token.
     pub async fn of(target: &Target, namespace: &str, name: &str) -> Self {
-        let path = &target.kubeconfig;
+        Self::in_cluster(&target.admin_kubeconfig, namespace, name).await
+    }
+
+    /// The same in the cluster of an administrator's kubeconfig.
+    pub async fn in_cluster(path: &Path, namespace: &str, name: &str) -> Self {
         let read = Kubeconfig::read_from(path).unwrap_or_else(|error| panic!("{error}"));
         let config = kube::Config::from_custom_kubeconfig(read, &KubeConfigOptions::default())
             .await
@@ -65,9 +67,8 @@ impl ServiceAccount {
         files.write("ca.crt", &authority);
         files.write("namespace", namespace);
         let tokens = format!("/api/v1/namespaces/{namespace}/serviceaccounts/{name}/token");
-        let asked =
-            json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}});
-        let answer = Objects(target.client.clone())
+        let asked = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {"expirationSeconds": 86400}});
+        let answer = Objects(super::control_plane::client_of(path).await)
             .create(&tokens, &asked)
             .await
             .unwrap_or_else(|error| panic!("{error}"));

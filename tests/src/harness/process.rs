@@ -82,7 +82,8 @@ impl Process {
         let _ = self.child.wait();
     }
 
-    /// Sends a signal by name: `TERM`, `STOP`, `CONT`.
+    /// Sends a signal by name: `TERM`, `STOP`, `CONT`. After `STOP` it returns only when all threads have stopped, because
+    /// they run on for a moment after `kill` has returned.
     pub fn signal(&self, signal: &str) {
         let sent = Command::new("kill")
             .arg(format!("-{signal}"))
@@ -93,6 +94,25 @@ impl Process {
             "cannot send {signal} to {}",
             self.name
         );
+        let sent = tokio::time::Instant::now();
+        while signal == "STOP" && !self.is_stopped() {
+            assert!(
+                sent.elapsed() < Duration::from_secs(30),
+                "{} does not stop",
+                self.name
+            );
+            std::thread::yield_now();
+        }
+    }
+
+    fn is_stopped(&self) -> bool {
+        let threads = fs::read_dir(format!("/proc/{}/task", self.pid()));
+        threads.into_iter().flatten().flatten().all(|thread| {
+            let stat = fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
+            // The state follows the name in parentheses. A thread that has ended has no file.
+            stat.rsplit_once(") ")
+                .is_none_or(|(_, rest)| rest.starts_with(['T', 'Z']))
+        })
     }
 
     /// Asks it to end and waits until it has.

@@ -15,7 +15,7 @@ use tokio::process::Command;
 use super::{
     ControlPlane, Folder, Kubectl, control_plane::client_of, eventually, target::REAL, transcript,
 };
-use crate::real::{Visit, Wants, objects::Objects};
+use crate::real::{Cleanup, objects::Objects};
 
 /// No step of a script takes longer.
 const STEP: Duration = Duration::from_mins(1);
@@ -42,7 +42,7 @@ pub struct Case {
 /// An API server.
 pub struct Server {
     own: Option<ControlPlane>,
-    visit: Option<Visit>,
+    cleanup: Option<Cleanup>,
     kubeconfig: PathBuf,
     folder: Folder,
     variables: Vec<(&'static str, OsString)>,
@@ -55,7 +55,7 @@ impl Server {
         if let Some(path) = std::env::var_os(REAL).map(PathBuf::from) {
             return Self {
                 own: None,
-                visit: Some(Visit::begin(&path, Wants::Objects).await),
+                cleanup: Some(Cleanup::new(&path)),
                 kubeconfig: path,
                 folder,
                 variables: Vec::new(),
@@ -65,7 +65,7 @@ impl Server {
         Self {
             kubeconfig: own.admin_kubeconfig(),
             own: Some(own),
-            visit: None,
+            cleanup: None,
             folder,
             variables: Vec::new(),
         }
@@ -107,8 +107,8 @@ impl Server {
             .create("/api/v1/namespaces", &namespace)
             .await
             .unwrap_or_else(|error| panic!("{error}"));
-        if let Some(visit) = &self.visit {
-            visit.look_after(&name);
+        if let Some(cleanup) = &self.cleanup {
+            cleanup.add(&format!("/api/v1/namespaces/{name}"));
             let account = format!("/api/v1/namespaces/{name}/serviceaccounts/default");
             eventually(
                 "the namespace has its account",

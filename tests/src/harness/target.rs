@@ -1,35 +1,44 @@
-//! A member to test against: a simulated one, or the real cluster that `EVENKEEL_TEST_KUBECONFIG` names.
+//! A member to test against: a simulated one or a real one. Its agent has the rights of the shipped manifest.
 
 use std::{net::SocketAddr, path::PathBuf};
 
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{Api, ObjectMeta, PostParams};
 
-use super::{Folder, Kubectl, control_plane::client_of};
+use super::{Folder, Kubectl, control_plane::client_of, rbac};
 use crate::{
     member::{Member, MemberOptions, population::Population, switches::Switches},
-    real::{Gate, Visit, Wants},
+    real::{Cleanup, Gate, Kubernetes},
 };
 
-/// The variable that names a real cluster's kubeconfig.
+/// The variable that names the kubeconfig of a cluster that the tests did not start.
 pub const REAL: &str = "EVENKEEL_TEST_KUBECONFIG";
+/// The variable that names the folder with `0.kubeconfig` and `1.kubeconfig` of the real members that all tests share.
+const SHARED: &str = "EVENKEEL_TEST_MEMBERS";
 
 /// A member cluster.
 pub struct Target {
     /// The name under which it joins.
     pub name: String,
+    /// The agent's kubeconfig.
     pub kubeconfig: PathBuf,
+    pub admin_kubeconfig: PathBuf,
+    /// The administrator's client.
     pub client: kube::Client,
     /// A namespace of the test's own, unique. It ends with the test.
     pub namespace: String,
-    place: Place,
+    /// A proxy in front of a real member that the test is to break.
+    gate: Option<Box<Gate>>,
+    backend: Backend,
     folder: Folder,
 }
 
-enum Place {
+enum Backend {
     Simulated(Box<Member>),
-    /// With a gate before it where the test is to break it.
-    Real(Option<Box<Gate>>, Visit),
+    /// A real cluster of the test's own.
+    Own(Box<Kubernetes>),
+    /// A real cluster that outlives the test.
+    Shared(Cleanup),
 }
 
 /// Where and how a member is reached without a kubeconfig.
@@ -41,38 +50,48 @@ pub struct Door<'a> {
 }
 
 impl Target {
-    /// The real cluster, if one is named, or else a simulated one.
+    /// The cluster that `EVENKEEL_TEST_KUBECONFIG` names, or else a simulated one.
     pub async fn start(name: &str) -> Self {
         match std::env::var_os(REAL) {
-            Some(path) => Self::real(name, path.into(), None).await,
+            Some(_) => Self::real(name, 0).await,
             None => Self::simulated(name, "eu-west-1").await,
         }
     }
 
     /// The same, for tests that break its network and its health.
     pub async fn breakable(name: &str) -> Self {
-        let Some(path) = std::env::var_os(REAL).map(PathBuf::from) else {
-            return Self::simulated(name, "eu-west-1").await;
-        };
-        let gate = Gate::open(&path).await;
-        let gate = gate.unwrap_or_else(|error| panic!("a gate before {name}: {error}"));
-        Self::real(name, path, Some(Box::new(gate))).await
+        Self::start(name).await.with_gate().await
     }
 
-    async fn real(name: &str, path: PathBuf, gate: Option<Box<Gate>>) -> Self {
-        let visit = Visit::begin(&path, Wants::Workloads).await;
-        let folder = Folder::new();
-        let client = client_of(&path).await;
-        let kubeconfig = match &gate {
-            Some(gate) => folder.write("kubeconfig", &gate.kubeconfig(name)),
-            None => path,
-        };
-        let target = Self::with(name, kubeconfig, client, Place::Real(gate, visit), folder);
-        target.look_after(&target.namespace);
-        target
+    /// Real member 0 or 1 of those that all tests share. A test that runs without `tests/run.sh` starts its own.
+    pub async fn real(name: &str, index: usize) -> Self {
+        let external = std::env::var_os(REAL)
+            .filter(|_| index == 0)
+            .map(PathBuf::from);
+        let shared = std::env::var_os(SHARED).map(PathBuf::from);
+        match external.or(shared.map(|folder| folder.join(format!("{index}.kubeconfig")))) {
+            Some(path) => {
+                Self::with(
+                    name,
+                    Backend::Shared(Cleanup::new(&path)),
+                    path,
+                    Folder::new(),
+                )
+                .await
+            }
+            None => Self::dedicated(name).await,
+        }
     }
 
-    /// A simulated one in any case: for tests that need several members, or one that stands still.
+    /// A real member that no other test uses.
+    pub async fn dedicated(name: &str) -> Self {
+        let cluster =
+            Kubernetes::start(name, &MemberOptions::small(name, "eu-west-1").population).await;
+        let path = cluster.kubeconfig.clone();
+        Self::with(name, Backend::Own(Box::new(cluster)), path, Folder::new()).await
+    }
+
+    /// A simulated one in any case: for tests that need many members, or one that stands still.
     pub async fn simulated(name: &str, region: &str) -> Self {
         Self::populated(name, MemberOptions::small(name, region).population).await
     }
@@ -87,83 +106,101 @@ impl Target {
             .await
             .unwrap_or_else(|error| panic!("member {name}: {error}"));
         let folder = Folder::new();
-        let kubeconfig = folder.write("kubeconfig", &member.kubeconfig());
-        let client = client_of(&kubeconfig).await;
-        let place = Place::Simulated(Box::new(member));
-        Self::with(name, kubeconfig, client, place, folder)
+        let admin = folder.write("admin.kubeconfig", &member.kubeconfig());
+        Self::with(name, Backend::Simulated(Box::new(member)), admin, folder).await
     }
 
-    fn with(
-        name: &str,
-        kubeconfig: PathBuf,
-        client: kube::Client,
-        place: Place,
-        folder: Folder,
-    ) -> Self {
-        Self {
+    async fn with(name: &str, backend: Backend, admin_kubeconfig: PathBuf, folder: Folder) -> Self {
+        let rights = rbac::install(&admin_kubeconfig).await;
+        let target = Self {
             name: name.into(),
-            kubeconfig,
-            client,
+            kubeconfig: folder.write("agent.kubeconfig", &rights.kubeconfig),
+            client: client_of(&admin_kubeconfig).await,
+            admin_kubeconfig,
             namespace: format!("evenkeel-test-{:08x}", rand::random::<u32>()),
-            place,
+            gate: None,
+            backend,
             folder,
+        };
+        target.look_after(&target.namespace);
+        for path in &rights.created {
+            target.take_away(path);
         }
+        target
+    }
+
+    /// Puts a proxy that can be broken in front of a real member. A simulated one has its own.
+    pub async fn with_gate(mut self) -> Self {
+        if !self.is_simulated() {
+            let gate = Gate::open(&self.kubeconfig).await;
+            let gate = gate.unwrap_or_else(|error| panic!("a gate before {}: {error}", self.name));
+            self.kubeconfig = self
+                .folder
+                .write("gate.kubeconfig", &gate.kubeconfig(&self.name));
+            self.gate = Some(Box::new(gate));
+        }
+        self
     }
 
     pub fn is_simulated(&self) -> bool {
-        matches!(self.place, Place::Simulated(_))
+        matches!(self.backend, Backend::Simulated(_))
     }
 
     /// The simulated member. Panics on a real one: ask only where [`Target::simulated`] made it.
     pub fn member(&self) -> &Member {
-        match &self.place {
-            Place::Simulated(member) => member,
-            Place::Real(..) => panic!("this member is real"),
+        match &self.backend {
+            Backend::Simulated(member) => member,
+            _ => panic!("this member is real"),
         }
     }
 
-    /// What breaks it. Panics on a real one that was not made by [`Target::breakable`].
+    /// The cluster that [`Target::dedicated`] started.
+    pub fn kubernetes(&mut self) -> &mut Kubernetes {
+        match &mut self.backend {
+            Backend::Own(cluster) => cluster,
+            _ => panic!("this member is simulated or shared"),
+        }
+    }
+
+    /// What breaks it. Panics on a real one without a gate.
     pub fn switches(&self) -> &Switches {
-        match &self.place {
-            Place::Simulated(member) => &member.switches,
-            Place::Real(Some(gate), _) => &gate.switches,
-            Place::Real(None, _) => panic!("there is no gate before this member"),
+        match &self.gate {
+            Some(gate) => &gate.switches,
+            None => &self.member().switches,
         }
     }
 
     /// Where it is reached. Panics where [`Target::switches`] does.
     pub fn door(&self) -> Door<'_> {
-        match &self.place {
-            Place::Simulated(member) => Door {
-                address: member.address,
-                token: member.token(),
-                authority: member.authority(),
-            },
-            Place::Real(Some(gate), _) => Door {
+        match &self.gate {
+            Some(gate) => Door {
                 address: gate.address,
                 token: &gate.token,
                 authority: gate.authority(),
             },
-            Place::Real(None, _) => panic!("there is no gate before this member"),
+            None => Door {
+                address: self.member().address,
+                token: self.member().token(),
+                authority: self.member().authority(),
+            },
         }
     }
 
-    /// Runs workloads in one more namespace where the cluster itself does not, and takes it out of a real one at the end.
+    /// Deletes one more namespace from a shared cluster at the end.
     pub fn look_after(&self, namespace: &str) {
-        if let Place::Real(_, visit) = &self.place {
-            visit.look_after(namespace);
-        }
+        self.take_away(&format!("/api/v1/namespaces/{namespace}"));
     }
 
-    /// Takes an object of no namespace out of a real cluster at the end, by its path.
+    /// Deletes an object from a shared cluster at the end, by its path.
     pub fn take_away(&self, path: &str) {
-        if let Place::Real(_, visit) = &self.place {
-            visit.take_away(path);
+        if let Backend::Shared(cleanup) = &self.backend {
+            cleanup.add(path);
         }
     }
 
+    /// The administrator's kubectl.
     pub fn kubectl(&self) -> Kubectl {
-        Kubectl::new(&self.kubeconfig, self.folder.path())
+        Kubectl::new(&self.admin_kubeconfig, self.folder.path())
     }
 
     /// Makes the test's namespace in the member.

@@ -14,16 +14,15 @@ use super::{
     process::Process,
 };
 
-/// Flags with which etcd logs every request. `None`, and loudly so, where it cannot: the logger that etcd has since 3.5 leaves
+/// Flags with which etcd logs every request. Skips the test where it cannot: the logger that etcd has since 3.5 leaves
 /// lines out when there are many.
-pub fn talkative() -> Option<[&'static str; 2]> {
+pub fn talkative() -> [&'static str; 2] {
     let version = Command::new("etcd").arg("--version").output();
     let version = version.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
-    if version.is_ok_and(|version| version.contains("etcd Version: 3.4.")) {
-        return Some(["--logger=capnslog", "--log-level=debug"]);
+    if !version.is_ok_and(|version| version.contains("etcd Version: 3.4.")) {
+        super::skip::unsupported("only etcd 3.4 logs every request");
     }
-    eprintln!("!!! no etcd 3.4 here: what needs its log is SKIPPED");
-    None
+    ["--logger=capnslog", "--log-level=debug"]
 }
 
 /// Who controllers are in managedFields.

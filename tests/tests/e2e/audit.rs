@@ -7,7 +7,7 @@ use evenkeel_tests::harness::{ControlPlane, Timings, eventually};
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use crate::ARRIVES;
+use crate::e2e::ARRIVES;
 
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 /// Must be nowhere but in the Secret.

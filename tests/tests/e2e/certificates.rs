@@ -8,7 +8,7 @@ use evenkeel_tests::{
 };
 use jiff::SignedDuration;
 
-use crate::JOINS;
+use crate::e2e::JOINS;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_agent_renews_its_certificate_before_it_runs_out_and_goes_on() {

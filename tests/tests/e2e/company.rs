@@ -7,7 +7,7 @@ use evenkeel_tests::{
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::{
+use crate::e2e::{
     ARRIVES, JOINS,
     placement::{placed, policies, policy},
     propagation::{create, deployment, deployments_path},

@@ -18,7 +18,7 @@ async fn recorded_scenarios_are_answered_as_the_reference_server_did() {
     let listed = std::fs::read_to_string(folder.join("conformance/passing.txt")).unwrap();
     let ids = listed.lines().flat_map(|id| ["--id", id]);
     let passed = replay(&ids.collect::<Vec<_>>()).await;
-    assert!(passed.is_none_or(|passed| passed == listed.lines().count()));
+    assert_eq!(passed, listed.lines().count());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -75,14 +75,24 @@ async fn what_the_server_adds_to_a_status_is_not_the_writers() {
 async fn replay_all(name: &str) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("data/api-recorded");
     let passed = replay(&[folder.join(name).to_str().unwrap()]).await;
-    assert!(passed.is_none_or(|passed| passed > 100), "{passed:?}");
+    assert!(passed > 100, "{passed}");
 }
 
-/// Replays scenarios against a control plane of their own, all of which have to pass: how many they were. `None`: there is
-/// nothing here to replay them with.
-async fn replay(arguments: &[&str]) -> Option<usize> {
+/// Replays scenarios against a control plane of their own, all of which have to pass: how many they were.
+async fn replay(arguments: &[&str]) -> usize {
+    evenkeel_tests::harness::skip::require_program("python3");
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
     let control_plane = ControlPlane::start_with(Timings::DEFAULT, &[]).await;
+    // The scenarios' policies name these clusters, and would get a warning without them.
+    let mut connection = control_plane.admin_endpoint().connect().await.unwrap();
+    for name in ["m1", "c"] {
+        let cluster = json!({"apiVersion": "cluster.karmada.io/v1alpha1", "kind": "Cluster",
+            "metadata": {"name": name}, "spec": {"syncMode": "Pull"}});
+        let created = connection
+            .post("/apis/cluster.karmada.io/v1alpha1/clusters", &cluster)
+            .await;
+        assert_eq!(created.unwrap().code, 201);
+    }
     let admin = control_plane.admin();
     let file = |name: &str, text: &str| control_plane.folder.write(name, text);
     let mut replay = tokio::process::Command::new("python3");
@@ -99,20 +109,14 @@ async fn replay(arguments: &[&str]) -> Option<usize> {
         .args(arguments)
         .stdin(Stdio::null())
         .kill_on_drop(true);
-    let output = match tokio::time::timeout(DEADLINE, replay.output())
-        .await
+    let output = tokio::time::timeout(DEADLINE, replay.output()).await;
+    let output = output
         .expect("the replay ends in time")
-    {
-        Ok(output) => output,
-        Err(error) => {
-            eprintln!("SKIPPED: python3 is not on this machine: {error}");
-            return None;
-        }
-    };
+        .expect("python3 runs");
     let printed = String::from_utf8_lossy(&output.stdout);
     let last = printed.lines().last().unwrap_or_default();
     let passed = last.strip_suffix(" passed, 0 failed");
     let failed = || format!("{printed}{}", String::from_utf8_lossy(&output.stderr));
     let passed = passed.unwrap_or_else(|| panic!("{}", failed()));
-    Some(passed.parse().expect("a number"))
+    passed.parse().expect("a number")
 }

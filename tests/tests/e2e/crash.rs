@@ -314,9 +314,7 @@ async fn a_clean_stop_is_quick_and_loses_nothing() {
 /// Regression: the first commit that found no room ended all writes until the process was started anew, and nothing started it.
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_go_on_once_a_full_disk_has_room_again() {
-    if !Disk::can_be_made() {
-        return;
-    }
+    Disk::require_mount();
     let mut control_plane = ControlPlane::start().await;
     control_plane
         .process()

@@ -1,6 +1,6 @@
 //! Kinds that a user brings along: kubectl with a CustomResourceDefinition, and with the schemas of all kinds.
 
-use evenkeel_tests::harness::{ControlPlane, Kubectl, Timings};
+use evenkeel_tests::harness::{ControlPlane, Timings};
 
 const DEFINITION: &str = r"
 apiVersion: apiextensions.k8s.io/v1
@@ -44,9 +44,6 @@ fn cron(spec: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_user_defines_a_kind_and_uses_it_like_any_other() {
-    if !Kubectl::is_there() {
-        return;
-    }
     let control_plane = ControlPlane::start_with(Timings::DEFAULT, &[]).await;
     let kubectl = control_plane.kubectl();
     kubectl.ok_with(&["apply", "-f", "-"], DEFINITION).await;
@@ -106,9 +103,6 @@ async fn a_user_defines_a_kind_and_uses_it_like_any_other() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kinds_of_kubernetes_and_of_the_fleet_explain_themselves() {
-    if !Kubectl::is_there() {
-        return;
-    }
     let control_plane = ControlPlane::start_with(Timings::DEFAULT, &[]).await;
     let kubectl = control_plane.kubectl();
     for (path, want) in [

@@ -4,7 +4,7 @@ use std::{path::PathBuf, process::Stdio, time::Duration};
 
 use clap::Parser as _;
 use evenkeel_control_plane::cli::{Cli, Settings};
-use evenkeel_tests::harness::{ControlPlane, Kubectl, Timings, process::program};
+use evenkeel_tests::harness::{ControlPlane, Timings, process::program};
 use serde_json::Value;
 use tokio::process::Command;
 
@@ -24,9 +24,6 @@ fn texts(value: &Value) -> Vec<&str> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_manifests_of_the_control_plane_hold_together() {
-    if !Kubectl::is_there() {
-        return;
-    }
     let control_plane = ControlPlane::start_with(Timings::SHORT, &[]).await;
     let kubectl = control_plane.kubectl();
     let manifests = file("control-plane.yaml").display().to_string();
@@ -108,9 +105,6 @@ async fn the_manifests_of_the_control_plane_hold_together() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_replicas_on_one_machine_go_on_without_the_one_that_leads() {
-    if !Kubectl::is_there() {
-        return;
-    }
     let is_etcd_there = std::process::Command::new("etcd").arg("--version").output();
     if is_etcd_there.is_err() {
         eprintln!("!!! no etcd here: deploy/replicas.sh is NOT TESTED");

@@ -2,12 +2,12 @@
 
 use evenkeel_tests::{
     fleet::objects::CLUSTERS,
-    harness::{Agent, ControlPlane, Kubectl, Limits, Target, Witness, eventually},
+    harness::{Agent, ControlPlane, Limits, Target, Witness, eventually},
     watch::Watch,
 };
 use serde_json::{Value, json};
 
-use crate::{
+use crate::e2e::{
     ARRIVES, JOINS,
     propagation::{create, deployment, deployments_path},
 };
@@ -82,9 +82,6 @@ async fn shop() -> Shop {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_person_sees_why_a_workload_is_where_it_is() {
-    if !Kubectl::is_there() {
-        return;
-    }
     let shop = shop().await;
     let namespace = shop.namespace.as_str();
     let kubectl = shop.control_plane.kubectl();

@@ -9,7 +9,7 @@ use evenkeel_tests::{
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use serde_json::{Value, json};
 
-use crate::{
+use crate::e2e::{
     ARRIVES, JOINS,
     explanation::hears,
     fleet::Fleet,

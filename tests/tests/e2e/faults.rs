@@ -10,7 +10,7 @@ use evenkeel_tests::{
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 
-use crate::{
+use crate::e2e::{
     ARRIVES,
     fleet::{CONTROL_PLANE, Fleet},
     propagation::{arrives, rolled_out},
@@ -131,7 +131,7 @@ async fn what_changed_while_a_member_refused_arrives_when_it_answers_again() {
         runs(&fleet, &fleet.members[at..=at], 1).await;
     }
     // `kubectl rollout status` does not say that it is done while one copy is of the version before.
-    let path = crate::propagation::deployments_path(&fleet.namespace);
+    let path = crate::e2e::propagation::deployments_path(&fleet.namespace);
     let template = fleet
         .control_plane
         .object(&format!("{path}/web"))
@@ -345,9 +345,7 @@ async fn the_clock_of_a_member_says_nothing_about_its_workloads() {
 async fn clocks_that_are_set_take_nobody_for_dead_and_move_nothing() {
     let folder = Folder::new();
     let dial = |program: &str| Dial::new(folder.path().join(program));
-    let (Some(control_plane), Some(agent)) = (dial(CONTROL_PLANE), dial("beta")) else {
-        return;
-    };
+    let (control_plane, agent) = (dial(CONTROL_PLANE), dial("beta"));
     let variables = |program: &str| match program {
         CONTROL_PLANE => control_plane.variables(),
         "beta" => agent.variables(),

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use crate::ARRIVES;
+use crate::e2e::ARRIVES;
 
 /// What is to be seen nowhere.
 const MARK: &str = "m4rked-cr3dential";
@@ -172,9 +172,6 @@ impl Sky {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hosted_clusters_in_three_clouds() {
-    if !Kubectl::is_there() {
-        return;
-    }
     let mut sky = Sky::new().await;
     sky.kubectl.ok_with(&["apply", "-f", "-"], CLUSTERS).await;
     let all = [

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use evenkeel_tests::{
     authority::Validity,
-    harness::{Agent, ControlPlane, Kubectl, ServiceAccount, Target, eventually, throughout},
+    harness::{Agent, ControlPlane, ServiceAccount, Target, eventually, throughout},
     real::objects::Objects,
 };
 use jiff::SignedDuration;
 use serde_json::{Value, json};
 
-use crate::{
+use crate::e2e::{
     ARRIVES, JOINS,
     propagation::{arrives, create, deployment, deployments_path},
 };
@@ -28,19 +28,15 @@ struct Installed {
     objects: Objects,
     /// Where the agent lives.
     home: String,
-    /// A kubeconfig that may do what the agent may.
-    rights: String,
     control_plane: ControlPlane,
 }
 
 impl Installed {
-    /// `None`: this machine cannot do it, and has said so. `change` is what somebody edited in the manifest.
-    async fn start(change: impl FnOnce(&str) -> String) -> Option<Self> {
-        if !Kubectl::is_there() || !ServiceAccount::can_be_given() {
-            return None;
-        }
+    /// `change` is what the user edited in the manifest.
+    async fn start(change: impl FnOnce(&str) -> String) -> Self {
+        ServiceAccount::require_mount_namespace();
         let control_plane = ControlPlane::start().await;
-        let member = Target::start("alpha").await;
+        let member = Target::real("alpha", 0).await;
         let objects = Objects(member.client.clone());
         // Names of the test's own: another agent may be at home in a real cluster.
         let home = format!("{}-agent", member.namespace);
@@ -79,17 +75,15 @@ impl Installed {
             .await;
         let token = decoded(&token.unwrap().unwrap(), "token").unwrap();
         let account = ServiceAccount::of(&member, &home, "evenkeel-agent").await;
-        let rights = account.kubeconfig.clone();
         let agent = Agent::start_in_pod("alpha", &arguments, &token, account, &control_plane);
         control_plane.reported("alpha", JOINS).await;
-        Some(Self {
+        Self {
             agent,
             member,
             objects,
             home,
-            rights,
             control_plane,
-        })
+        }
     }
 
     /// What the member keeps of the agent's identity.
@@ -155,9 +149,7 @@ fn definition(group: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_agent_with_the_rights_of_its_manifest_delivers_any_kind_and_is_refused_nothing() {
-    let Some(mut installed) = Installed::start(str::to_owned).await else {
-        return;
-    };
+    let mut installed = Installed::start(str::to_owned).await;
     let control_plane = &installed.control_plane;
     let namespace = installed.member.namespace.clone();
     let group = format!("{namespace}.example.org");
@@ -234,25 +226,6 @@ async fn an_agent_with_the_rights_of_its_manifest_delivers_any_kind_and_is_refus
         rules
     );
 
-    // It gives nobody more than it has.
-    let binding = json!({
-        "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRoleBinding", "metadata": {"name": role},
-        "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"},
-        "subjects": [{"apiGroup": "rbac.authorization.k8s.io", "kind": "User", "name": "somebody"}],
-    });
-    let folder = &installed.agent.folder;
-    let kubectl = Kubectl::new(
-        &folder.write("kubeconfig", &installed.rights),
-        folder.path(),
-    );
-    let refused = kubectl
-        .run_with(&["create", "-f", "-"], &binding.to_string())
-        .await;
-    assert!(
-        refused.stderr.to_lowercase().contains("forbidden"),
-        "{refused:?}"
-    );
-
     let log = installed.agent.process().log();
     for word in ["orbidden", "nauthorized"] {
         let line = log.lines().find(|line| line.contains(word));
@@ -274,9 +247,7 @@ fn for_applications(manifest: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_agent_that_may_bring_applications_only_says_what_it_was_refused() {
-    let Some(installed) = Installed::start(for_applications).await else {
-        return;
-    };
+    let installed = Installed::start(for_applications).await;
     let control_plane = &installed.control_plane;
     let namespace = installed.member.namespace.clone();
     let role = format!("{namespace}-reader");
@@ -314,9 +285,7 @@ async fn an_agent_that_may_bring_applications_only_says_what_it_was_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_agent_in_a_pod_keeps_its_identity_in_the_member_and_renews_it_there() {
-    let Some(mut installed) = Installed::start(str::to_owned).await else {
-        return;
-    };
+    let mut installed = Installed::start(str::to_owned).await;
     let requests = async |control_plane: &ControlPlane| {
         let all = control_plane.object(REQUESTS).await.unwrap();
         all["items"].as_array().map(Vec::len)

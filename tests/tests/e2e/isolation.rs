@@ -80,7 +80,7 @@ async fn populated() -> ControlPlane {
     for namespace in ["karmada-es-alpha", "karmada-es-beta"] {
         evenkeel_tests::harness::eventually(
             "the execution namespace is there",
-            crate::ARRIVES,
+            crate::e2e::ARRIVES,
             async || {
                 control_plane
                     .object(&format!("/api/v1/namespaces/{namespace}"))

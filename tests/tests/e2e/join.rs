@@ -5,7 +5,7 @@ use std::{fs, path::Path, time::Duration};
 use evenkeel_tests::harness::{Agent, ControlPlane, Folder, Target, eventually, throughout};
 use http::Method;
 
-use crate::JOINS;
+use crate::e2e::JOINS;
 
 const CLUSTER: &str = "/apis/cluster.karmada.io/v1alpha1/clusters/alpha";
 

@@ -194,10 +194,8 @@ async fn client(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_clients_of_all_replicas_see_has_an_order() {
-    let Some(mut ensemble) = Ensemble::start(Timings::SHORT).await else {
-        return;
-    };
-    ensemble.leader(crate::ARRIVES).await;
+    let mut ensemble = Ensemble::start(Timings::SHORT).await;
+    ensemble.leader(crate::e2e::ARRIVES).await;
     let endpoints: Vec<_> = ensemble
         .replicas
         .iter()

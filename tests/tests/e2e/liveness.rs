@@ -9,7 +9,7 @@ use evenkeel_tests::{
 };
 use tokio::time::Instant;
 
-use crate::JOINS;
+use crate::e2e::JOINS;
 
 /// What a busy machine may add to a bound.
 const SLACK: Duration = Duration::from_secs(6);

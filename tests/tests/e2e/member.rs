@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use evenkeel_tests::{
-    harness::{Kubectl, Target, eventually},
+    harness::{Target, eventually},
     member::{front::Network, population::Population},
 };
 use k8s_openapi::api::{
@@ -13,7 +13,7 @@ use k8s_openapi::api::{
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use serde_json::json;
 
-use crate::ARRIVES;
+use crate::e2e::ARRIVES;
 
 async fn pods(target: &Target) -> Vec<Pod> {
     Api::<Pod>::namespaced(target.client.clone(), &target.namespace)
@@ -104,9 +104,6 @@ async fn deployments_become_pods_and_go_with_them() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_is_what_kubectl_expects_of_a_cluster() {
-    if !Kubectl::is_there() {
-        return;
-    }
     let target = Target::simulated("alpha", "eu-west-1").await;
     let kubectl = target.kubectl();
     let nodes = kubectl

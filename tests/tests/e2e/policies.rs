@@ -4,7 +4,7 @@ use evenkeel_tests::harness::{Agent, ControlPlane, Limits, Target, Witness, even
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::{
+use crate::e2e::{
     ARRIVES, JOINS,
     propagation::{create, deployment, deployments_path},
 };
@@ -23,7 +23,7 @@ impl Shop {
     async fn open() -> Self {
         let control_plane = ControlPlane::start().await;
         let members = vec![
-            Target::start("alpha").await,
+            Target::real("alpha", 0).await,
             Target::simulated("beta", "eu-west-1").await,
         ];
         let agents: Vec<Agent> = members
@@ -160,6 +160,9 @@ async fn a_lazy_policy_waits_for_the_template_and_a_dependent_one_for_its_overri
     let shop = Shop::open().await;
     let more = json!({"activationPreference": "Lazy", "dependentOverrides": ["registry"]});
     shop.policy("web", "alpha", &more).await;
+    let template = format!("{}/web", deployments_path(&shop.namespace));
+    let label = json!({"metadata": {"labels": {"seen": "yes"}}});
+    shop.patch(&template, &label).await;
     shop.until("it waits for its override policy", |binding| {
         let status = binding["status"]["conditions"].to_string();
         status.contains("AwaitingOverrides") && binding["spec"]["clusters"].is_null()
@@ -184,12 +187,10 @@ async fn a_lazy_policy_waits_for_the_template_and_a_dependent_one_for_its_overri
     let path = format!("{}/web", shop.path("propagationpolicies"));
     let change = json!({"spec": {"placement": {"clusterAffinity": {"clusterNames": ["beta"]}}}});
     shop.patch(&path, &change).await;
-    // A turn of the template after the policy's change: its binding is looked at, and stays.
-    let path = format!("{}/web", deployments_path(&shop.namespace));
-    let label = json!({"metadata": {"labels": {"seen": "yes"}}});
-    shop.patch(&path, &label).await;
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     shop.follows("web", "alpha").await;
-    shop.patch(&path, &json!({"spec": {"replicas": 2}})).await;
+    shop.patch(&template, &json!({"spec": {"replicas": 2}}))
+        .await;
     shop.follows("web", "beta").await;
     shop.witness.agrees().await;
 }

@@ -3,30 +3,27 @@
 
 use std::time::Duration;
 
-use evenkeel_tests::{
-    harness::{Agent, ControlPlane, Limits, Target, Witness, eventually, throughout},
-    real::nodes::MARK,
+use evenkeel_tests::harness::{
+    Agent, ControlPlane, Limits, Target, Witness, eventually, throughout,
 };
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::api::{Api, DeleteParams, Patch, PatchParams};
 use serde_json::{Value, json};
 
-use crate::{ARRIVES, JOINS};
+use crate::e2e::{ARRIVES, JOINS};
 
 /// An image that a real cluster most likely has or can get; the simulated one runs anything.
 fn image() -> String {
     std::env::var("EVENKEEL_TEST_IMAGE").unwrap_or_else(|_| "registry.k8s.io/pause:3.10".into())
 }
 
-/// Its pods may be on the nodes that tests bring along to a real cluster.
 pub fn deployment(namespace: &str, name: &str, replicas: u32) -> Value {
-    let tolerations = json!([{"key": MARK, "operator": "Exists"}]);
     json!({
         "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name, "namespace": namespace, "labels": {"app": name}},
         "spec": {
             "replicas": replicas, "selector": {"matchLabels": {"app": name}},
             "template": {"metadata": {"labels": {"app": name}}, "spec": {
-                "containers": [{"name": "main", "image": image()}], "tolerations": tolerations}},
+                "containers": [{"name": "main", "image": image()}]}},
         },
     })
 }
@@ -97,7 +94,7 @@ pub async fn arrives(target: &Target, name: &str, replicas: i32) -> Deployment {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deployment_arrives_in_the_member_that_its_policy_names_and_its_status_comes_back() {
     let control_plane = ControlPlane::start().await;
-    let member = Target::start("alpha").await;
+    let member = Target::real("alpha", 0).await;
     let other = Target::simulated("beta", "us-east-1").await;
     let _agents = [
         Agent::join(&control_plane, &member),
@@ -188,7 +185,7 @@ async fn a_deployment_arrives_in_the_member_that_its_policy_names_and_its_status
 #[tokio::test(flavor = "multi_thread")]
 async fn a_policy_without_clusters_means_all_and_changes_follow() {
     let control_plane = ControlPlane::start().await;
-    let one = Target::start("alpha").await;
+    let one = Target::real("alpha", 0).await;
     let mut two = Target::simulated("beta", "us-east-1").await;
     let _agents = [
         Agent::join(&control_plane, &one),
@@ -256,7 +253,7 @@ pub async fn rolled_out(api: &Api<Deployment>, name: &str, revision: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn drift_in_the_member_is_put_back_and_deletion_reaches_it() {
     let control_plane = ControlPlane::start().await;
-    let member = Target::start("alpha").await;
+    let member = Target::real("alpha", 0).await;
     let _agent = Agent::join(&control_plane, &member);
     control_plane.turns("alpha", "True", JOINS).await;
     let namespace = member.namespace.clone();
@@ -362,7 +359,7 @@ async fn drift_in_the_member_is_put_back_and_deletion_reaches_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_workload_that_cannot_run_is_reported_unhealthy() {
     let control_plane = ControlPlane::start().await;
-    let member = Target::start("alpha").await;
+    let member = Target::real("alpha", 0).await;
     let _agent = Agent::join(&control_plane, &member);
     control_plane.turns("alpha", "True", JOINS).await;
     let namespace = member.namespace.clone();

@@ -11,7 +11,7 @@ use k8s_openapi::api::apps::v1::Deployment;
 use kube::api::{Api, DeleteParams};
 use serde_json::{Value, json};
 
-use crate::{
+use crate::e2e::{
     ARRIVES, JOINS,
     liveness::tainted,
     placement::{policies, policy},
@@ -72,7 +72,7 @@ async fn says(control_plane: &ControlPlane, text: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_in_push_mode_is_judged_by_the_control_planes_own_probe() {
     let mut control_plane = ControlPlane::start().await;
-    let target = Target::breakable(NAME).await;
+    let target = Target::real(NAME, 0).await.with_gate().await;
     let switches = target.switches();
     let served = target.client.apiserver_version().await.unwrap();
 
@@ -131,7 +131,7 @@ async fn a_cluster_in_push_mode_is_judged_by_the_control_planes_own_probe() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_in_push_mode_gets_work_like_any_other() {
     let control_plane = ControlPlane::start().await;
-    let target = Target::breakable(NAME).await;
+    let target = Target::real(NAME, 0).await.with_gate().await;
     create(&control_plane, SECRETS, &secret(&target)).await;
     create(&control_plane, CLUSTERS, &cluster(&target)).await;
     control_plane.reported(NAME, JOINS).await;

@@ -16,7 +16,7 @@ use http::{Method, StatusCode, header};
 use serde_json::json;
 use tokio::time::Instant;
 
-use crate::{ARRIVES, JOINS};
+use crate::e2e::{ARRIVES, JOINS};
 
 /// Until another one leads, on a busy machine; without other load it is 3 to 4 s.
 const FOLLOWS: Duration = Duration::from_secs(15);
@@ -93,7 +93,7 @@ fn servers(first: &ControlPlane, second: &ControlPlane, cluster: &str) -> Vec<St
 
 #[tokio::test(flavor = "multi_thread")]
 async fn agents_of_every_replica_stay_alive_and_one_that_leads_is_followed() {
-    let Some(etcd) = Etcd::start() else { return };
+    let etcd = Etcd::start();
     let flag = etcd.flag();
     let mut first = ControlPlane::start_with(Timings::SHORT, &[&flag]).await;
     begins_to_lead(&first).await;
@@ -160,7 +160,7 @@ async fn agents_of_every_replica_stay_alive_and_one_that_leads_is_followed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_moves_into_etcd_and_back_with_its_agents() {
-    let Some(etcd) = Etcd::start() else { return };
+    let etcd = Etcd::start();
     let mut control_plane = ControlPlane::start().await;
     let member = Target::simulated("moved", "eu-west-1").await;
     let _agent = Agent::join(&control_plane, &member);
@@ -197,7 +197,7 @@ async fn a_store_moves_into_etcd_and_back_with_its_agents() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_is_stopped_hands_over_at_once() {
-    let Some(etcd) = Etcd::start() else { return };
+    let etcd = Etcd::start();
     let flag = etcd.flag();
     let mut first = ControlPlane::start_with(Timings::SHORT, &[&flag]).await;
     begins_to_lead(&first).await;
@@ -213,12 +213,8 @@ async fn a_leader_that_is_stopped_hands_over_at_once() {
 /// Regression: the times last heard were written by one that led no more, over those of the one that did.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_stood_still_changes_nothing_when_it_goes_on() {
-    let Some(flags) = terms::talkative() else {
-        return;
-    };
-    let Some(etcd) = Etcd::start_with(&flags) else {
-        return;
-    };
+    let flags = terms::talkative();
+    let etcd = Etcd::start_with(&flags);
     let flag = etcd.flag();
     let mut first = ControlPlane::start_with(Timings::SHORT, &[&flag]).await;
     begins_to_lead(&first).await;
@@ -255,9 +251,7 @@ async fn a_leader_that_stood_still_changes_nothing_when_it_goes_on() {
 /// Unknown.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_etcd_is_no_reason_to_blame_or_to_restart_anybody() {
-    let Some(mut etcd) = Etcd::start_with(&["--quota-backend-bytes=16777216"]) else {
-        return;
-    };
+    let mut etcd = Etcd::start_with(&["--quota-backend-bytes=16777216"]);
     let flag = etcd.flag();
     let first = ControlPlane::start_with(Timings::SHORT, &[&flag]).await;
     begins_to_lead(&first).await;
@@ -296,7 +290,7 @@ async fn a_full_etcd_is_no_reason_to_blame_or_to_restart_anybody() {
 /// Regression: it kept them, and they were called Unknown, though another replica would have heard them.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_that_alone_lost_etcd_sends_its_agents_elsewhere() {
-    let Some(etcd) = Etcd::start() else { return };
+    let etcd = Etcd::start();
     let timings = Timings {
         monitor_grace: Duration::from_secs(12),
         lease_duration: Duration::from_secs(12),
@@ -346,7 +340,7 @@ async fn a_replica_that_alone_lost_etcd_sends_its_agents_elsewhere() {
 /// when it was asked for through another, and a change of it was refused.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_one_replica_acknowledged_every_replica_shows() {
-    let Some(etcd) = Etcd::start() else { return };
+    let etcd = Etcd::start();
     let flag = etcd.flag();
     let first = ControlPlane::start_with(Timings::SHORT, &[&flag]).await;
     let second = ControlPlane::start_with(Timings::SHORT, &[&flag]).await;

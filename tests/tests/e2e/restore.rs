@@ -5,7 +5,7 @@ use std::{fs, path::Path, time::Duration};
 use evenkeel_tests::harness::{eventually, throughout};
 use serde_json::{Value, json};
 
-use crate::{
+use crate::e2e::{
     ARRIVES, JOINS,
     fleet::Fleet,
     propagation::{arrives, create, deployment, deployments_path},

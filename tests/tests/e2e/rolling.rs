@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::{ARRIVES, JOINS};
+use crate::e2e::{ARRIVES, JOINS};
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const REPLICAS: usize = 3;
@@ -98,7 +98,7 @@ impl Client {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_request_fails_beyond_a_retry_while_replicas_restart_one_after_the_other() {
-    let Some(etcd) = Etcd::start() else { return };
+    let etcd = Etcd::start();
     let mut replicas = Vec::new();
     for _ in 0..REPLICAS {
         replicas.push(ControlPlane::start_previous(Timings::SHORT, &[&etcd.flag()]).await);

@@ -7,7 +7,7 @@ use evenkeel_tests::{
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use crate::ARRIVES;
+use crate::e2e::ARRIVES;
 
 const ACCOUNTS: &str = "/api/v1/namespaces/default/serviceaccounts";
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -140,10 +140,6 @@ async fn a_service_account_has_tokens_that_are_good_for_what_rbac_says() {
 
 #[tokio::test]
 async fn kubectl_creates_tokens() {
-    if !evenkeel_tests::harness::Kubectl::is_there() {
-        eprintln!("no kubectl: SKIPPED");
-        return;
-    }
     let control_plane = ControlPlane::start().await;
     let kubectl = control_plane.kubectl();
     kubectl.ok(&["create", "serviceaccount", "robot"]).await;

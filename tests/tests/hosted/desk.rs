@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::ground::Ground;
+use crate::hosted::ground::Ground;
 
 /// Between two passes that nobody asked for.
 pub const INTERVAL: Duration = Duration::from_mins(5);

@@ -3,7 +3,7 @@
 use evenkeel_shared::hosted::Provider;
 use serde_json::{Value, json};
 
-use crate::{
+use crate::hosted::{
     desk::{Desk, Office, condition},
     ground::{Ground, config, pool},
     life::{of_pool, there, words},

@@ -4,7 +4,7 @@ use evenkeel_hosted::{operation::Operation, provider::Clouds};
 use evenkeel_shared::hosted::Provider;
 use serde_json::{Value, json};
 
-use crate::{
+use crate::hosted::{
     crash::dies,
     desk::{Desk, Office, condition, is_settled},
     ground::{Ground, config, pool},

@@ -17,7 +17,7 @@ use http::{Method, Request};
 use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 
-use crate::desk::{Connect, Desk, Office, condition};
+use crate::hosted::desk::{Connect, Desk, Office, condition};
 
 /// How long moto may take to be there.
 const START: Duration = Duration::from_mins(1);

@@ -8,7 +8,7 @@ use evenkeel_hosted::operation::Operation;
 use evenkeel_shared::hosted::Provider;
 use serde_json::{Value, json};
 
-use crate::{
+use crate::hosted::{
     desk::{Desk, Office, condition, is_settled},
     ground::{CLUSTER, Ground, config, pool},
     life::{of_pool, there, words},

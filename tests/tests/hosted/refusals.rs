@@ -4,7 +4,7 @@ use evenkeel_hosted::provider::{Class, Clouds};
 use evenkeel_shared::hosted::Provider;
 use serde_json::{Value, json};
 
-use crate::{
+use crate::hosted::{
     desk::{Connect, Desk, Office, condition},
     ground::{Ground, config, pool},
     life::{of_pool, there, words},

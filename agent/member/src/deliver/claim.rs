@@ -1,8 +1,8 @@
 //! Whose an object in the member is, and what may be done with it.
 
 use evenkeel_shared::stamps::{
-    CONFLICT_OVERWRITE, CONFLICT_RESOLUTION_ANNOTATION, MANAGED_LABEL, WORK_NAME_ANNOTATION,
-    WORK_NAMESPACE_ANNOTATION,
+    CONFLICT_OVERWRITE, CONFLICT_RESOLUTION_ANNOTATION, MANAGED_LABEL, RELEASED_FROM_ANNOTATION,
+    TEMPLATE_UID_ANNOTATION, WORK_NAME_ANNOTATION, WORK_NAMESPACE_ANNOTATION,
 };
 use serde_json::Value;
 
@@ -11,7 +11,7 @@ use serde_json::Value;
 pub enum Claim {
     /// Nothing is there.
     Create,
-    /// It was placed by us: others' changes to what we set are taken back.
+    /// The fleet placed it, or released it from the same template: changes to the manifest's fields are reverted.
     Ours,
     /// It was there before, and the policy says to take it over.
     TakeOver,
@@ -28,6 +28,24 @@ fn is_managed(object: &Value) -> bool {
     object["metadata"]["labels"][MANAGED_LABEL] == "true"
 }
 
+/// Returns whether an agent released this object to protect its data. A volume returns only to the template that it came
+/// from. A CRD returns to any template, since applying a CRD takes nobody's data.
+fn was_released(live: &Value, desired: &Value) -> bool {
+    let template = &live["metadata"]["annotations"][RELEASED_FROM_ANNOTATION];
+    template.is_string()
+        && (desired["kind"] == "CustomResourceDefinition"
+            || *template == desired["metadata"]["annotations"][TEMPLATE_UID_ANNOTATION])
+}
+
+/// Returns the name of the Work in `namespace` that placed an object.
+pub fn placed_by<'a>(live: &'a Value, namespace: &str) -> Option<&'a str> {
+    let annotations = &live["metadata"]["annotations"];
+    let is_from_here = is_managed(live) && annotations[WORK_NAMESPACE_ANNOTATION] == namespace;
+    annotations[WORK_NAME_ANNOTATION]
+        .as_str()
+        .filter(|_| is_from_here)
+}
+
 /// What may be done to bring `live` to `desired`.
 pub fn claim(live: Option<&Value>, desired: &Value) -> Claim {
     let Some(live) = live else {
@@ -35,7 +53,7 @@ pub fn claim(live: Option<&Value>, desired: &Value) -> Claim {
     };
     if !live["metadata"]["deletionTimestamp"].is_null() {
         Claim::Going
-    } else if is_managed(live) {
+    } else if is_managed(live) || was_released(live, desired) {
         Claim::Ours
     } else if desired["metadata"]["annotations"][CONFLICT_RESOLUTION_ANNOTATION]
         == CONFLICT_OVERWRITE
@@ -50,10 +68,7 @@ pub fn claim(live: Option<&Value>, desired: &Value) -> Claim {
 
 /// Whether this object was placed by this Work, so that it goes with it.
 pub fn belongs_to(live: &Value, namespace: &str, name: &str) -> bool {
-    let annotations = &live["metadata"]["annotations"];
-    is_managed(live)
-        && annotations[WORK_NAMESPACE_ANNOTATION] == namespace
-        && annotations[WORK_NAME_ANNOTATION] == name
+    placed_by(live, namespace) == Some(name)
 }
 
 #[cfg(test)]

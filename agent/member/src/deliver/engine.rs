@@ -18,7 +18,8 @@ use tokio::{
 };
 
 use super::{
-    entries::{Meaning, State, meaning, work_version},
+    autoscaler::{self, AutoscalerSink},
+    entries::{Meaning, Observation, State, meaning, work_version},
     manifest::ObjectKey,
     member::Served,
     reconcile::{Pass, Reconciler},
@@ -86,6 +87,8 @@ impl Sink<Work> for WorkSink {
 struct ObjectSink(Served, mpsc::Sender<News>);
 
 impl Sink<Value> for ObjectSink {
+    const RELISTS_AFTER_INTERRUPTION: bool = true;
+
     async fn take(&mut self, event: Event<Value>) {
         let _ = self.1.send(News::Object(self.0.clone(), event)).await;
     }
@@ -109,7 +112,8 @@ impl Engine {
             self.metrics.clone(),
             WorkSink(sender.clone(), Arc::clone(&self.asked)),
         ));
-        let mut passes: JoinSet<(String, Pass)> = JoinSet::new();
+        let (autoscaler_sender, mut autoscaler_changes) = mpsc::channel::<Option<String>>(QUEUE);
+        let mut passes: JoinSet<(Arc<Work>, Pass)> = JoinSet::new();
         let mut state = State::default();
         loop {
             state.fire(Instant::now());
@@ -118,13 +122,19 @@ impl Engine {
             tokio::select! {
                 news = news.recv() => match news {
                     Some(News::Work(event)) => state.work(event),
-                    Some(News::Object(served, event)) => self.object(&mut state, &served, event),
+                    Some(News::Object(served, event)) => {
+                        if let Some((key, uid)) = self.object(&mut state, &served, event) {
+                            followers.spawn(self.reconciler(&state, false).remove_restored(key, uid));
+                        }
+                    }
                     None => return,
                 },
+                Some(namespace) = autoscaler_changes.recv() => self.autoscalers_changed(&mut state, namespace.as_ref()),
                 Some(done) = passes.join_next() => match done {
-                    Ok((name, pass)) => {
-                        self.finished(&mut state, &name, pass);
+                    Ok((work, pass)) => {
+                        self.finished(&mut state, &work, pass);
                         self.watch_placed(&mut state, &mut followers, &sender);
+                        self.watch_autoscalers(&mut state, &mut followers, &autoscaler_sender);
                     }
                     Err(error) => tracing::error!(%error, "a pass over a Work failed"),
                 },
@@ -140,11 +150,20 @@ impl Engine {
         }
     }
 
-    fn start(&self, state: &mut State, passes: &mut JoinSet<(String, Pass)>) {
-        let served = self.served.borrow().clone();
-        let is_synced = state.is_synced();
+    fn reconciler(&self, state: &State, diagnose: bool) -> Reconciler {
+        Reconciler {
+            control: self.control.clone(),
+            member: self.member.clone(),
+            catalogue: Arc::<Catalogue>::clone(&self.served.borrow().catalogue),
+            may_remove: state.is_synced(),
+            diagnose,
+        }
+    }
+
+    fn start(&self, state: &mut State, passes: &mut JoinSet<(Arc<Work>, Pass)>) {
         // Before the member was discovered nothing has a path.
-        while served.known && passes.len() < AT_ONCE {
+        let is_discovered = self.served.borrow().known;
+        while is_discovered && passes.len() < AT_ONCE {
             let Some((_, name)) = state.queue.pop_first() else {
                 return;
             };
@@ -156,18 +175,15 @@ impl Engine {
                 continue;
             }
             entry.running = true;
-            let reconciler = Reconciler {
-                control: self.control.clone(),
-                member: self.member.clone(),
-                catalogue: Arc::<Catalogue>::clone(&served.catalogue),
-                may_remove: is_synced,
-            };
+            let diagnose = entry.diagnosis.take_if(|due| *due <= Instant::now());
             let (work, objects) = (Arc::clone(&entry.work), entry.objects.clone());
-            passes.spawn(async move { (name, reconciler.run(work, objects).await) });
+            let reconciler = self.reconciler(state, diagnose.is_some());
+            passes.spawn(async move { (Arc::clone(&work), reconciler.run(work, objects).await) });
         }
     }
 
-    fn finished(&self, state: &mut State, name: &str, pass: Pass) {
+    fn finished(&self, state: &mut State, work: &Work, pass: Pass) {
+        let name = work.name();
         let works = &self.metrics.works;
         let outcome = match &pass.unfinished {
             None => metrics::OK,
@@ -180,10 +196,23 @@ impl Engine {
         if pass.catalogue_missed {
             self.discover.notify_one();
         }
+        for (served, uid) in pass.deleted {
+            state.remember_deletion(served, uid);
+        }
+        let entry = state.entries.get(name);
+        if entry.is_some_and(|entry| entry.work.metadata.uid != work.metadata.uid) {
+            // Another Work has taken the name meanwhile.
+            return;
+        }
         if pass.retired {
             state.forget(name);
         } else if let Some(entry) = state.entries.get_mut(name) {
             entry.running = false;
+            let added = pass
+                .objects
+                .keys()
+                .filter(|key| !entry.objects.contains_key(key));
+            let added: Vec<ObjectKey> = added.cloned().collect();
             entry.objects = pass.objects;
             if let Some(newer) = pass.work
                 && work_version(&newer) >= work_version(&entry.work)
@@ -195,13 +224,25 @@ impl Engine {
             if retry.is_none() {
                 entry.backoff.reset();
             }
-            for (key, live) in std::mem::take(&mut entry.waiting) {
-                self.note(state, name, &key, live.as_ref());
+            let now = Instant::now();
+            if !pass.suspect {
+                entry.diagnosis = None;
+                entry.diagnoses.reset();
+            } else if entry.diagnosis.is_none() {
+                entry.diagnosis = Some(now + entry.diagnoses.wait());
             }
-            match retry {
+            let due = retry.map(|wait| now + wait).into_iter();
+            let due = due.chain(entry.diagnosis).min();
+            for (key, observation) in std::mem::take(&mut entry.waiting) {
+                self.note(state, name, &key, observation);
+            }
+            match due {
                 _ if again => state.enqueue(name),
-                Some(wait) => state.schedule(name, Instant::now() + wait),
+                Some(due) => state.schedule(name, due),
                 None => {}
+            }
+            for key in &added {
+                self.settle_ownership(state, key);
             }
         }
         if pass.held {
@@ -219,7 +260,49 @@ impl Engine {
         self.metrics.placed_objects.set(placed);
     }
 
-    /// Watches every kind of which something is placed, and no other.
+    /// Lets Works that created one object at the same time read it again. All but its owner then fail.
+    fn settle_ownership(&self, state: &mut State, key: &ObjectKey) {
+        let holders = state.placed(|other, _| other == key);
+        if holders.len() > 1 {
+            for (name, key) in holders {
+                self.note(state, &name, &key, Observation::Doubted);
+            }
+        }
+    }
+
+    /// Watches the member's autoscalers while one of them decides the replicas of a placed workload.
+    fn watch_autoscalers(
+        &self,
+        state: &mut State,
+        followers: &mut JoinSet<()>,
+        changes: &mpsc::Sender<Option<String>>,
+    ) {
+        let mut placed = state.entries.values().flat_map(|one| one.objects.values());
+        if placed.any(|placed| placed.autoscaled) {
+            state.autoscaler_watch.get_or_insert_with(|| {
+                followers.spawn(follow(
+                    self.member.client().clone(),
+                    autoscaler::target(),
+                    self.metrics.clone(),
+                    AutoscalerSink::new(changes.clone()),
+                ))
+            });
+        } else if let Some(watch) = state.autoscaler_watch.take() {
+            watch.abort();
+        }
+    }
+
+    /// Applies the autoscaled workloads of a namespace, or of all namespaces, again: their autoscaler may be gone.
+    fn autoscalers_changed(&self, state: &mut State, namespace: Option<&String>) {
+        let affected = state.placed(|key, placed| {
+            placed.autoscaled && namespace.is_none_or(|namespace| key.namespace == *namespace)
+        });
+        for (name, key) in affected {
+            self.note(state, &name, &key, Observation::Doubted);
+        }
+    }
+
+    /// Watches every kind of which an object is placed or was deleted, and no other.
     fn watch_placed(
         &self,
         state: &mut State,
@@ -227,11 +310,15 @@ impl Engine {
         sender: &mpsc::Sender<News>,
     ) {
         while followers.try_join_next().is_some() {}
+        let catalogue = Arc::clone(&self.served.borrow().catalogue);
+        let kinds = &mut state.deleted_kinds;
+        kinds.retain(|served| catalogue.find(&served.api_version, &served.kind).is_some());
         let placed: HashSet<&Served> = state
             .entries
             .values()
             .flat_map(|entry| entry.objects.values())
             .map(|placed| &placed.served)
+            .chain(&state.deleted_kinds)
             .collect();
         state.watches.retain(|served, watch| {
             let wanted = placed.contains(served);
@@ -254,9 +341,15 @@ impl Engine {
         }
     }
 
-    fn object(&self, state: &mut State, served: &Served, event: Event<Value>) {
+    /// Handles an event of the member. Returns the key and uid of an object that the agent has deleted and that is back.
+    fn object(
+        &self,
+        state: &mut State,
+        served: &Served,
+        event: Event<Value>,
+    ) -> Option<(ObjectKey, String)> {
         if !state.watches.contains_key(served) {
-            return;
+            return None;
         }
         if served.kind == "CustomResourceDefinition" {
             // What it defines waits until the member is known to serve it, and so does placement.
@@ -267,60 +360,65 @@ impl Engine {
                 state.seen.insert(served.clone(), HashSet::new());
             }
             Event::Synced => {
-                let Some(seen) = state.seen.remove(served) else {
-                    return;
-                };
-                for (name, key) in state.missing(served, &seen) {
-                    self.note(state, &name, &key, None);
-                }
-            }
-            Event::Listed(object) => {
-                if let Some(key) = self.object_news(state, served, object, false)
-                    && let Some(seen) = state.seen.get_mut(served)
+                let seen = state.seen.remove(served)?;
+                // A shared namespace has no label by which a list would find it.
+                for (shared, observation) in
+                    [(false, Observation::Missing), (true, Observation::Doubted)]
                 {
-                    seen.insert(key);
+                    let unlisted = state.placed(|key, placed| {
+                        placed.served == *served && placed.shared == shared && !seen.contains(key)
+                    });
+                    for (name, key) in unlisted {
+                        self.note(state, &name, &key, observation.clone());
+                    }
                 }
             }
-            Event::Changed(object) => {
-                self.object_news(state, served, object, false);
+            Event::Listed(mut object) => {
+                let (name, key) = self.identify(served, &mut object)?;
+                let uid = object["metadata"]["uid"].as_str().unwrap_or_default();
+                if !state.entries.contains_key(&name) && state.was_deleted(uid) {
+                    return Some((key, uid.to_owned()));
+                }
+                self.note(state, &name, &key, Observation::Listed(object));
+                state.seen.get_mut(served)?.insert(key);
             }
-            Event::Deleted(object) => {
-                self.object_news(state, served, object, true);
+            Event::Changed(mut object) => {
+                let (name, key) = self.identify(served, &mut object)?;
+                self.note(state, &name, &key, Observation::Changed(object));
+            }
+            Event::Deleted(mut object) => {
+                let (name, key) = self.identify(served, &mut object)?;
+                self.note(state, &name, &key, Observation::Deleted(object));
             }
         }
+        None
     }
 
-    fn object_news(
-        &self,
-        state: &mut State,
-        served: &Served,
-        mut object: Value,
-        deleted: bool,
-    ) -> Option<ObjectKey> {
+    /// Returns the name of the Work of this cluster that placed an object, and the object's key.
+    fn identify(&self, served: &Served, object: &mut Value) -> Option<(String, ObjectKey)> {
         // The items of a list do not say what they are.
         let fields = object.as_object_mut()?;
         fields.insert("apiVersion".to_owned(), json!(served.api_version));
         fields.insert("kind".to_owned(), json!(served.kind));
-        let key = ObjectKey::of(&object).ok()?;
+        let key = ObjectKey::of(object).ok()?;
         let annotations = &object["metadata"]["annotations"];
         if annotations[WORK_NAMESPACE_ANNOTATION] != execution_namespace(&self.cluster) {
             return None;
         }
-        let name = annotations[WORK_NAME_ANNOTATION].as_str()?.to_owned();
-        self.note(state, &name, &key, (!deleted).then_some(&object));
-        Some(key)
+        Some((annotations[WORK_NAME_ANNOTATION].as_str()?.to_owned(), key))
     }
 
-    /// Takes news of an object of a Work. `None`: it is not there.
-    fn note(&self, state: &mut State, name: &str, key: &ObjectKey, live: Option<&Value>) {
+    /// Acts on an observation of an object of the Work `name`.
+    fn note(&self, state: &mut State, name: &str, key: &ObjectKey, observation: Observation) {
         let Some(entry) = state.entries.get_mut(name) else {
             return;
         };
         if entry.running {
-            entry.waiting.insert(key.clone(), live.cloned());
+            entry.postpone(key, observation);
             return;
         }
-        match meaning(entry, key, live) {
+        match meaning(entry, key, &observation) {
+            Meaning::Stale => state.enqueue(name),
             Meaning::Nothing => {}
             Meaning::Report => {
                 if key.rank() == 1 {
@@ -331,7 +429,8 @@ impl Engine {
             }
             Meaning::Drift => {
                 self.metrics.drift_corrections.inc();
-                tracing::info!(work = name, object = %key, gone = live.is_none(), "set right after a change by others");
+                let gone = matches!(observation, Observation::Deleted(_) | Observation::Missing);
+                tracing::info!(work = name, object = %key, gone, "set right after a change by others");
                 let now = Instant::now();
                 let fight = entry
                     .corrected

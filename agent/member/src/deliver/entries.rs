@@ -2,7 +2,7 @@
 //! Time is passed in; nothing here waits.
 
 use std::{
-    collections::{BTreeSet, HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet, VecDeque},
     sync::Arc,
     time::Duration,
 };
@@ -20,6 +20,24 @@ use crate::{backoff::Backoff, follow::Event, status::asked::is_only_told};
 
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_MOST: Duration = Duration::from_secs(30);
+/// An unhealthy workload is first diagnosed after this time, which an ordinary pod needs to be scheduled.
+const DIAGNOSIS_FIRST: Duration = Duration::from_secs(2);
+/// The number of deleted objects that are remembered in case a restore of the member brings them back.
+const REMEMBERED_DELETIONS: usize = 4096;
+
+/// What the watch of a member says about one object.
+#[derive(Clone, Debug)]
+pub enum Observation {
+    /// A list has the object. A list counts whatever its resourceVersions are, because the member may have been restored.
+    Listed(Value),
+    Changed(Value),
+    /// The object was deleted in this final state.
+    Deleted(Value),
+    /// A complete list lacks the object.
+    Missing,
+    /// The watch says nothing, but the last apply may be outdated.
+    Doubted,
+}
 
 /// A Work and what is known of its objects.
 pub struct Entry {
@@ -30,8 +48,11 @@ pub struct Entry {
     pub again: bool,
     pub backoff: Backoff,
     due: Option<Instant>,
-    /// The last news of objects that came while a pass was running. `None`: deleted.
-    pub waiting: HashMap<ObjectKey, Option<Value>>,
+    /// The observations that came while a pass was running.
+    pub waiting: HashMap<ObjectKey, Observation>,
+    /// When the member is next asked why pods do not run.
+    pub diagnosis: Option<Instant>,
+    pub diagnoses: Backoff,
     pub corrected: Option<Instant>,
     pub fights: Backoff,
 }
@@ -46,9 +67,27 @@ impl Entry {
             backoff: Backoff::new(RETRY_FIRST, RETRY_MOST),
             due: None,
             waiting: HashMap::new(),
+            diagnosis: None,
+            diagnoses: Backoff::new(DIAGNOSIS_FIRST, RETRY_MOST),
             corrected: None,
             fights: Backoff::new(Duration::from_secs(1), RETRY_MOST),
         }
+    }
+
+    /// Keeps an observation until the running pass ends. A change does not weaken what was observed before it.
+    pub fn postpone(&mut self, key: &ObjectKey, observation: Observation) {
+        let observation = match (self.waiting.remove(key), observation) {
+            (Some(Observation::Listed(_)), Observation::Changed(live)) => Observation::Listed(live),
+            (Some(Observation::Doubted), Observation::Changed(_) | Observation::Listed(_)) => {
+                Observation::Doubted
+            }
+            (
+                Some(deleted @ Observation::Deleted(_)),
+                Observation::Missing | Observation::Doubted,
+            ) => deleted,
+            (_, observation) => observation,
+        };
+        self.waiting.insert(key.clone(), observation);
     }
 
     fn rank(&self) -> u8 {
@@ -83,6 +122,8 @@ pub enum Meaning {
     Report,
     /// It is not as it was applied.
     Drift,
+    /// It has to be read and applied again.
+    Stale,
 }
 
 /// All Works of the cluster.
@@ -99,25 +140,41 @@ pub struct State {
     /// Objects of the lists that are being read.
     pub seen: HashMap<Served, HashSet<ObjectKey>>,
     pub watches: HashMap<Served, AbortHandle>,
+    pub autoscaler_watch: Option<AbortHandle>,
+    /// The uids of the objects that were deleted last, oldest first.
+    deleted: VecDeque<String>,
+    /// The kinds of those objects, which stay watched.
+    pub deleted_kinds: HashSet<Served>,
 }
 
 /// What the news of an object means, taken into what is known of it.
-pub fn meaning(entry: &mut Entry, key: &ObjectKey, live: Option<&Value>) -> Meaning {
+pub fn meaning(entry: &mut Entry, key: &ObjectKey, observation: &Observation) -> Meaning {
     let desired = entry.desired(key);
     let (Some(placed), Some(desired)) = (entry.objects.get_mut(key), desired) else {
         return Meaning::Nothing;
     };
-    let Some(live) = live else {
+    let invalidate = |placed: &mut Placed, meaning: Meaning| {
         placed.version = 0;
-        return match placed.projection.take() {
-            Some(_) => Meaning::Drift,
-            None => Meaning::Nothing,
-        };
+        placed
+            .projection
+            .take()
+            .map_or(Meaning::Nothing, |_| meaning)
     };
-    // Older news than what the last apply answered.
-    if version(live) < placed.version {
-        return Meaning::Nothing;
-    }
+    let live = match observation {
+        Observation::Deleted(last) => {
+            placed.status = Placed::seen(placed.served.clone(), &desired, last).status;
+            placed.deletion_observed = true;
+            return invalidate(placed, Meaning::Drift);
+        }
+        Observation::Missing => return invalidate(placed, Meaning::Drift),
+        Observation::Doubted => return invalidate(placed, Meaning::Stale),
+        Observation::Listed(live) if version(live) < placed.version => {
+            return invalidate(placed, Meaning::Stale);
+        }
+        // The event is older than the response to the last apply.
+        Observation::Changed(live) if version(live) < placed.version => return Meaning::Nothing,
+        Observation::Listed(live) | Observation::Changed(live) => live,
+    };
     let seen = Placed::seen(placed.served.clone(), &desired, live);
     placed.version = seen.version;
     if placed.projection.is_none() {
@@ -198,16 +255,22 @@ impl State {
     /// a backup.
     fn put(&mut self, work: Work, listed: bool) {
         let name = work.name().to_owned();
+        let known = self.entries.get(&name);
+        if known.is_some_and(|entry| entry.work.metadata.uid != work.metadata.uid) {
+            self.forget(&name);
+        }
         match self.entries.get_mut(&name) {
             Some(entry) => {
-                let same = entry.work.metadata.uid == work.metadata.uid;
-                if same && !listed && work_version(&work) < work_version(&entry.work) {
+                if !listed && work_version(&work) < work_version(&entry.work) {
                     return;
                 }
                 if entry.work.spec != work.spec
+                    || entry.work.metadata.generation != work.metadata.generation
                     || entry.work.metadata.deletion_timestamp != work.metadata.deletion_timestamp
                 {
                     entry.backoff.reset();
+                    entry.diagnoses.reset();
+                    entry.diagnosis = None;
                 } else if entry.due.is_some() || entry.running || is_only_told(&entry.work, &work) {
                     // Only its status or labels changed, most often by the pass that is under way: a retry comes in
                     // its time, and what a pass sees to does not depend on either.
@@ -286,16 +349,26 @@ impl State {
         }
     }
 
-    /// Placed objects of a kind that a whole list did not name.
-    pub fn missing(&self, served: &Served, seen: &HashSet<ObjectKey>) -> Vec<(String, ObjectKey)> {
-        let mut missing = Vec::new();
+    /// Returns the placed objects that match a filter, each with the name of its Work.
+    pub fn placed(&self, filter: impl Fn(&ObjectKey, &Placed) -> bool) -> Vec<(String, ObjectKey)> {
+        let mut found = Vec::new();
         for (name, entry) in &self.entries {
-            for (key, placed) in &entry.objects {
-                if placed.served == *served && !seen.contains(key) && !placed.shared {
-                    missing.push((name.clone(), key.clone()));
-                }
-            }
+            let objects = entry.objects.iter();
+            let matching = objects.filter(|(key, placed)| filter(key, placed));
+            found.extend(matching.map(|(key, _)| (name.clone(), key.clone())));
         }
-        missing
+        found
+    }
+
+    pub fn remember_deletion(&mut self, served: Served, uid: String) {
+        if self.deleted.len() == REMEMBERED_DELETIONS {
+            self.deleted.pop_front();
+        }
+        self.deleted.push_back(uid);
+        self.deleted_kinds.insert(served);
+    }
+
+    pub fn was_deleted(&self, uid: &str) -> bool {
+        self.deleted.iter().any(|deleted| deleted == uid)
     }
 }

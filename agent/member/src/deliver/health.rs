@@ -34,17 +34,32 @@ fn rule(object: &Value) -> Option<bool> {
     let wanted = || number(object, "/spec/replicas");
     let available = || number(object, "/status/availableReplicas");
     let phase = || object.pointer("/status/phase").and_then(Value::as_str);
+    let on_delete = || object["spec"]["updateStrategy"]["type"] == "OnDelete";
     Some(
         match (object["apiVersion"].as_str()?, object["kind"].as_str()?) {
-            ("apps/v1", "Deployment" | "StatefulSet") => {
-                is_observed(object) && updated() >= wanted() && available() >= updated()
+            // The rules of workloads follow `kubectl rollout status`.
+            ("apps/v1", "Deployment") => {
+                is_observed(object)
+                    && updated() >= wanted()
+                    && number(object, "/status/replicas") <= updated()
+                    && available() >= updated()
+                    && status_of(object, "Progressing") != Some("False")
             }
-            ("apps/v1", "ReplicaSet") => is_observed(object) && available() >= wanted(),
+            ("apps/v1", "StatefulSet") => {
+                let partition = number(object, "/spec/updateStrategy/rollingUpdate/partition");
+                is_observed(object)
+                    && (on_delete() || updated() >= wanted() - partition)
+                    && available() >= wanted().max(updated())
+            }
+            ("apps/v1", "ReplicaSet") | ("v1", "ReplicationController") => {
+                is_observed(object) && available() >= wanted()
+            }
             ("apps/v1", "DaemonSet") => {
                 let updated = number(object, "/status/updatedNumberScheduled");
+                let desired = number(object, "/status/desiredNumberScheduled");
                 is_observed(object)
-                    && updated >= number(object, "/status/desiredNumberScheduled")
-                    && number(object, "/status/numberAvailable") >= updated
+                    && (on_delete() || updated >= desired)
+                    && number(object, "/status/numberAvailable") >= desired.max(updated)
             }
             ("v1", "Service") => {
                 object.pointer("/spec/type").and_then(Value::as_str) != Some("LoadBalancer")

@@ -1,6 +1,6 @@
 //! Objects in the member: where they are, and what is asked about them.
 
-use evenkeel_shared::stamps::MANAGED_LABEL;
+use evenkeel_shared::stamps::{AGENT_MANAGER, MANAGED_LABEL, RELEASED_FROM_ANNOTATION};
 use serde_json::{Map, Value, json};
 
 use super::manifest::{MARK_ANNOTATIONS, MARK_LABELS, ObjectKey};
@@ -149,16 +149,42 @@ pub async fn make_namespace(member: &Caller, name: &str) -> Result<(), Failure> 
     }
 }
 
-/// Takes the marks off, so that the object is nobody's.
-pub async fn release(member: &Caller, served: &Served, key: &ObjectKey) -> Result<(), Failure> {
+/// Creates an object without server-side apply.
+pub async fn create(member: &Caller, path: &str, manifest: &Value) -> Result<Value, Failure> {
+    let collection = path.rsplit_once('/').map_or(path, |(parent, _)| parent);
+    let collection = format!("{collection}?fieldManager={AGENT_MANAGER}");
+    member.create(&collection, manifest).await
+}
+
+/// Replaces the managedFields of an object, if `entries` are given, and returns the object as it is then.
+pub async fn set_managed_fields(
+    member: &Caller,
+    path: &str,
+    live: Value,
+    entries: Option<Vec<Value>>,
+) -> Result<Value, Failure> {
+    let Some(entries) = entries else {
+        return Ok(live);
+    };
+    let version = &live["metadata"]["resourceVersion"];
+    let patch = json!({"metadata": {"resourceVersion": version, "managedFields": entries}});
+    member.merge(path, &patch).await
+}
+
+/// Takes the marks off, so that the object is nobody's. With the uid of its `template`, a later Work may adopt it again.
+pub async fn release(
+    member: &Caller,
+    served: &Served,
+    key: &ObjectKey,
+    template: Option<&str>,
+) -> Result<(), Failure> {
     let none = |names: &[&str]| -> Map<String, Value> {
         let names = names.iter().map(|name| (*name).to_owned());
         names.map(|name| (name, Value::Null)).collect()
     };
-    let patch = json!({"metadata": {
-        "labels": none(&MARK_LABELS),
-        "annotations": none(&MARK_ANNOTATIONS),
-    }});
+    let mut annotations = none(&MARK_ANNOTATIONS);
+    annotations.insert(RELEASED_FROM_ANNOTATION.to_owned(), json!(template));
+    let patch = json!({"metadata": {"labels": none(&MARK_LABELS), "annotations": annotations}});
     match member.merge::<_, Value>(&served.path(key), &patch).await {
         Err(failure) if failure.is_not_found() => Ok(()),
         released => released.map(drop),

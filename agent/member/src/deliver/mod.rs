@@ -1,16 +1,30 @@
 //! Works: what the control plane placed here, brought to the member, kept as it should be, and reported back.
 //!
-//! Pure: [`manifest`] (keys, marks, order), [`claim`] (whose an object is), [`conflict`] (whose its fields are),
-//! [`retention`] (what the member decides of it), [`projection`] (whether it drifted), [`tombstone`] (whether it may go),
-//! [`reflect`] and [`health`] (what is reported), [`verdict`] (the Work's status), [`entries`] (all Works in memory).
-//! Shells: [`reconcile`] (one Work), [`engine`] (all of them), [`member`] (paths and calls).
+//! [`engine`] watches all Works ([`entries`]) and their objects, and runs [`reconcile`] for one Work at a time. A reconcile
+//! calls [`apply`] for each manifest, [`removal`] for what the Work no longer names, and writes the status ([`verdict`]).
+//!
+//! | question | module |
+//! |---|---|
+//! | Which keys, marks and order do manifests have? | [`manifest`] |
+//! | Who owns an object, and who owns its fields? | [`claim`], [`conflict`], [`managed_fields`] |
+//! | Which fields does the member decide? | [`retention`], [`autoscaler`] |
+//! | What if server-side apply cannot express a manifest? | [`duplicate_keys`] |
+//! | May a Job be created again? | [`job`] |
+//! | Has an object drifted? | [`projection`] |
+//! | What is reported? | [`reflect`], [`health`], [`diagnosis`], [`discretion`] |
 
+mod apply;
+mod autoscaler;
 mod claim;
 mod conflict;
+mod diagnosis;
 mod discretion;
+mod duplicate_keys;
 mod engine;
 mod entries;
 mod health;
+mod job;
+mod managed_fields;
 mod manifest;
 mod member;
 #[cfg(test)]
@@ -18,6 +32,7 @@ mod passes;
 mod projection;
 mod reconcile;
 mod reflect;
+mod removal;
 mod retention;
 mod tombstone;
 #[cfg(test)]

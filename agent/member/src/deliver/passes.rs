@@ -74,6 +74,7 @@ impl Fleet {
             member: self.member.caller(),
             catalogue: Arc::clone(&self.catalogue),
             may_remove: self.synced,
+            diagnose: false,
         };
         let pass = reconciler
             .run(Arc::new(self.work()), self.known.clone())

@@ -1,32 +1,27 @@
-//! One Work: its manifests into the member, its status back, and when it goes, everything that it placed.
+//! Reconciles one Work: applies its manifests, removes what it no longer names, and writes its status.
 
-use std::{
-    collections::{BTreeSet, HashMap},
-    sync::Arc,
-};
+use std::{collections::HashMap, sync::Arc};
 
 use evenkeel_shared::{
-    stamps::{CONFLICT_OVERWRITE, CONFLICT_RESOLUTION_ANNOTATION, EXECUTION_FINALIZER},
+    stamps::EXECUTION_FINALIZER,
     work::{Health, Work, WorkStatus},
 };
 use serde_json::{Value, json};
 
 use super::{
-    claim::{Claim, belongs_to, claim},
-    conflict::{Conflict, conflict},
-    discretion::discreet,
+    diagnosis,
     health::health,
-    manifest::{ObjectKey, digest, stamped, unmarked},
-    member::{self, Served, scoped},
+    manifest::{ObjectKey, digest, stamped},
+    member::{Served, scoped},
     projection::projection,
     reflect::reflect,
-    retention::{retain, watched},
-    tombstone,
-    verdict::{self, Fate},
+    retention::{was_autoscaled, watched},
+    verdict::{self, Fate, Pods},
 };
 use crate::{
     call::{Caller, Failure},
     clock,
+    follow::escape,
     status::apis::Catalogue,
 };
 
@@ -44,6 +39,10 @@ pub struct Placed {
     pub health: Health,
     /// It was there before and carries no marks, so that the watch for those does not see it.
     pub shared: bool,
+    /// A HorizontalPodAutoscaler set its replicas last.
+    pub autoscaled: bool,
+    /// The watch delivered its deletion, so `status` is its final status.
+    pub deletion_observed: bool,
 }
 
 impl Placed {
@@ -64,6 +63,8 @@ impl Placed {
             status,
             health,
             shared: false,
+            autoscaled: was_autoscaled(desired, live),
+            deletion_observed: false,
         }
     }
 }
@@ -94,10 +95,14 @@ pub struct Pass {
     pub retired: bool,
     /// Something is to be taken away, and waits until all Works are known.
     pub held: bool,
+    /// Pods of a workload may not be running, so a diagnosis is due.
+    pub suspect: bool,
+    /// The kinds and uids of the objects that were deleted.
+    pub deleted: Vec<(Served, String)>,
 }
 
 impl Pass {
-    fn new(objects: Objects) -> Self {
+    pub(super) fn new(objects: Objects) -> Self {
         Self {
             objects,
             work: None,
@@ -106,15 +111,17 @@ impl Pass {
             opened: false,
             retired: false,
             held: false,
+            suspect: false,
+            deleted: Vec::new(),
         }
     }
 
-    fn fail(&mut self, why: impl Into<String>) {
+    pub(super) fn fail(&mut self, why: impl Into<String>) {
         self.unfinished = Some(why.into());
     }
 
     /// Something could not be taken away, maybe because the member serves it elsewhere than it did.
-    fn kept(&mut self, failure: &Failure, why: String) {
+    pub(super) fn kept(&mut self, failure: &Failure, why: String) {
         self.catalogue_missed |= failure.is_not_found() || matches!(failure, Failure::Unread(_));
         self.fail(why);
     }
@@ -128,13 +135,14 @@ pub struct Reconciler {
     pub catalogue: Arc<Catalogue>,
     /// Whether all Works are known. Nothing is taken away before.
     pub may_remove: bool,
+    /// Whether to ask the member why pods do not run.
+    pub diagnose: bool,
 }
 
-fn work_path(work: &Work) -> String {
+fn work_path(namespace: &str, name: &str) -> String {
     format!(
-        "/apis/work.karmada.io/v1alpha1/namespaces/{}/works/{}",
-        work.namespace(),
-        work.name()
+        "/apis/work.karmada.io/v1alpha1/namespaces/{namespace}/works/{}",
+        escape(name)
     )
 }
 
@@ -145,8 +153,12 @@ impl Reconciler {
             return self.retire(&work, known).await;
         }
         if work.spec.suspend_dispatching {
+            let unchanged = work.spec.workload.manifests.iter().all(|manifest| {
+                let desired = digest(&stamped(manifest, &work));
+                known.values().any(|placed| placed.desired == desired)
+            });
             let mut pass = Pass::new(known);
-            let status = verdict::suspended(&work, clock::now());
+            let status = verdict::suspended(&work, unchanged, clock::now());
             self.write_status(&work, &status, &mut pass).await;
             return pass;
         }
@@ -169,13 +181,49 @@ impl Reconciler {
         let results = self.place(&work, &mut pass).await;
         self.prune(&work, &results, &mut pass).await;
         for result in &results {
-            if let Fate::Failed(why) | Fate::Unasked(why) = &result.fate {
+            if let Fate::Failed(why) | Fate::Unasked(why) | Fate::Rejected { why, .. } =
+                &result.fate
+            {
                 pass.fail(why.as_str());
             }
         }
-        let status = verdict::delivered(&work, &results, clock::now());
+        let pods = self.check_pods(&mut pass).await;
+        let status = verdict::delivered(&work, &results, &pods, clock::now());
         self.write_status(&work, &status, &mut pass).await;
         pass
+    }
+
+    /// Finds the first workload whose pods do not run for a cause that the member names.
+    async fn check_pods(&self, pass: &mut Pass) -> Pods {
+        let suspects = pass.objects.iter();
+        let mut suspects: Vec<_> = suspects
+            .filter(|(key, placed)| diagnosis::is_suspect(key, placed))
+            .collect();
+        suspects.sort_by_key(|(key, _)| *key);
+        pass.suspect = !suspects.is_empty();
+        if pass.suspect && !self.diagnose {
+            return Pods::NotAsked;
+        }
+        for (key, placed) in suspects {
+            match diagnosis::diagnose(&self.member, key, placed).await {
+                Ok(Some(cause)) => return Pods::Stalled(key.clone(), cause),
+                Err(failure) if failure.is_passing() => return Pods::NotAsked,
+                Err(failure) => {
+                    tracing::debug!(object = %key, error = %failure, "failed to diagnose pods");
+                }
+                Ok(None) => {}
+            }
+        }
+        Pods::NoCause
+    }
+
+    /// Reads another Work of the same cluster from the control plane.
+    pub(super) async fn find_work(
+        &self,
+        namespace: &str,
+        name: &str,
+    ) -> Result<Option<Work>, Failure> {
+        self.control.find(&work_path(namespace, name)).await
     }
 
     /// The Work with our finalizer, when it had none: nothing is placed that could not be taken away again.
@@ -188,12 +236,17 @@ impl Reconciler {
         self.set_finalizers(work, &finalizers).await.map(Some)
     }
 
-    async fn set_finalizers(&self, work: &Work, finalizers: &[String]) -> Result<Work, Failure> {
+    pub(super) async fn set_finalizers(
+        &self,
+        work: &Work,
+        finalizers: &[String],
+    ) -> Result<Work, Failure> {
         let patch = json!({"metadata": {
             "resourceVersion": work.metadata.resource_version,
             "finalizers": finalizers,
         }});
-        self.control.merge(&work_path(work), &patch).await
+        let path = work_path(work.namespace(), work.name());
+        self.control.merge(&path, &patch).await
     }
 
     /// Applies every manifest, what must be there first first.
@@ -251,7 +304,7 @@ impl Reconciler {
             placed.projection.is_some() && placed.desired == digest(&desired)
         });
         if !current {
-            match self.apply(work, key, &served, desired, pass).await {
+            match self.apply(work, key, &served, &desired, pass).await {
                 Ok(placed) => {
                     if key.rank() < 2 && !pass.objects.contains_key(key) {
                         pass.opened = true;
@@ -270,222 +323,15 @@ impl Reconciler {
         }
     }
 
-    async fn apply(
-        &self,
-        work: &Work,
-        key: &ObjectKey,
-        served: &Served,
-        mut desired: Value,
-        pass: &mut Pass,
-    ) -> Result<Placed, Fate> {
-        let live = member::read(&self.member, served, key)
-            .await
-            .map_err(|failure| {
-                pass.catalogue_missed |= failure.is_not_found();
-                fate(&failure)
-            })?;
-        let digested = digest(&desired);
-        let claim = claim(live.as_ref(), &desired);
-        let notes = &desired["metadata"]["annotations"];
-        let takes_over = notes[CONFLICT_RESOLUTION_ANNOTATION] == CONFLICT_OVERWRITE;
-        match claim {
-            Claim::Create | Claim::Ours | Claim::TakeOver => {}
-            Claim::Share => desired = unmarked(desired),
-            Claim::Going => {
-                pass.objects.remove(key);
-                return Err(Fate::Failed(
-                    "the object in the member is being deleted; it is applied again when it is gone"
-                        .to_owned(),
-                ));
-            }
-            Claim::Refused => {
-                return Err(Fate::Failed(
-                    "the object is already in the member and was not placed by the fleet; it is left alone unless \
-                     the policy's conflictResolution is Overwrite"
-                        .to_owned(),
-                ));
-            }
-        }
-        let mut sent = desired.clone();
-        if let Some(live) = &live {
-            retain(&mut sent, live);
-        }
-        if claim != Claim::Share {
-            tombstone::mark(&mut sent, work, live.as_ref());
-        }
-        let path = served.path(key);
-        let mut applied = self
-            .member
-            .apply::<_, Value>(&path, &sent, takes_over)
-            .await;
-        if let Err(failure) = &applied
-            && lacks_namespace(failure, &key.namespace)
-        {
-            member::make_namespace(&self.member, &key.namespace)
-                .await
-                .map_err(|failure| fate(&failure))?;
-            applied = self.member.apply(&path, &sent, takes_over).await;
-        }
-        if let Err(failure) = &applied
-            && claim != Claim::Share
-            && conflict(failure) == Some(Conflict::Changed)
-        {
-            applied = self.member.apply(&path, &sent, true).await;
-        }
-        let applied = applied.map_err(|failure| fate(&discreet(key, failure)))?;
-        let mut placed = Placed::seen(served.clone(), &desired, &applied);
-        placed.desired = digested;
-        placed.shared = claim == Claim::Share;
-        Ok(placed)
-    }
-
-    /// Deletes what earlier versions of the Work placed and this one does not name.
-    async fn prune(&self, work: &Work, results: &[verdict::Result], pass: &mut Pass) {
-        let wanted: BTreeSet<&ObjectKey> = results
-            .iter()
-            .filter_map(|result| result.key.as_ref())
-            .collect();
-        // What is named in another version now is the same object.
-        let is_named = |key: &ObjectKey| wanted.iter().any(|wanted| wanted.is_same(key));
-        pass.objects
-            .retain(|key, _| wanted.contains(key) || !is_named(key));
-        let mut left: BTreeSet<ObjectKey> = self.reported(work);
-        left.extend(pass.objects.keys().cloned());
-        left.retain(|key| !is_named(key));
-        if !left.is_empty() && !self.may_remove {
-            pass.held = true;
-            return;
-        }
-        for key in left {
-            match self.take_away(work, &key, false).await {
-                Ok(()) => {
-                    pass.objects.remove(&key);
-                }
-                Err(failure) => pass.kept(&failure, format!("{key} is not deleted: {failure}")),
-            }
-        }
-    }
-
-    /// What the Work's status says was placed.
-    fn reported(&self, work: &Work) -> BTreeSet<ObjectKey> {
-        let status = work.status.as_ref();
-        status
-            .into_iter()
-            .flat_map(|status| &status.manifest_statuses)
-            .map(|manifest| verdict::key_of(&manifest.identifier))
-            .map(|key| scoped(&self.catalogue, key))
-            .collect()
-    }
-
-    /// Deletes, or frees, an object that this Work placed. What is somebody else's stays; a kind that the member does
-    /// not serve any more has no objects.
-    async fn take_away(&self, work: &Work, key: &ObjectKey, keep: bool) -> Result<(), Failure> {
-        let Some(served) = Served::locate(&self.catalogue, key)? else {
-            return Ok(());
-        };
-        let key = served.placed(key);
-        let Some(live) = member::read(&self.member, &served, &key).await? else {
-            return Ok(());
-        };
-        if !belongs_to(&live, work.namespace(), work.name()) {
-            return Ok(());
-        }
-        if !tombstone::is_newer(work, &live) {
-            tracing::warn!(
-                work = work.name(),
-                object = %key,
-                "the Work that lets it go is older than the object, which stays"
-            );
-            return Ok(());
-        }
-        if keep {
-            member::release(&self.member, &served, &key).await
-        } else if live["metadata"]["deletionTimestamp"].is_null() {
-            member::delete(&self.member, &served, &key, &live).await
-        } else {
-            Ok(())
-        }
-    }
-
-    /// Takes everything away, then lets the Work go.
-    async fn retire(&self, work: &Work, known: Objects) -> Pass {
-        let mut pass = Pass::new(known);
-        let finalizers = work.metadata.finalizers.clone().unwrap_or_default();
-        if !finalizers.iter().any(|name| name == EXECUTION_FINALIZER) {
-            pass.retired = true;
-            return pass;
-        }
-        if !self.may_remove {
-            pass.held = true;
-            return pass;
-        }
-        let mut keys = self.reported(work);
-        keys.extend(pass.objects.keys().cloned());
-        for manifest in &work.spec.workload.manifests {
-            if let Ok(key) = ObjectKey::of(manifest) {
-                keys.insert(scoped(&self.catalogue, key));
-            }
-        }
-        let mut keys: Vec<_> = keys.into_iter().collect();
-        // The last to come are the first to go.
-        keys.sort_by_key(|key| std::cmp::Reverse(key.rank()));
-        let keep = work.spec.preserve_resources_on_deletion;
-        for key in keys {
-            match self.take_away(work, &key, keep).await {
-                Ok(()) => {
-                    pass.objects.remove(&key);
-                }
-                Err(failure) => pass.kept(&failure, format!("{key} is not taken away: {failure}")),
-            }
-        }
-        if pass.unfinished.is_some() {
-            return pass;
-        }
-        let others: Vec<_> = finalizers
-            .into_iter()
-            .filter(|name| name != EXECUTION_FINALIZER)
-            .collect();
-        match self.set_finalizers(work, &others).await {
-            Ok(_) => pass.retired = true,
-            Err(failure) if failure.is_not_found() => pass.retired = true,
-            Err(failure) => pass.fail(format!("the finalizer is not removed: {failure}")),
-        }
-        pass
-    }
-
-    async fn write_status(&self, work: &Work, status: &WorkStatus, pass: &mut Pass) {
+    pub(super) async fn write_status(&self, work: &Work, status: &WorkStatus, pass: &mut Pass) {
         let Some(patch) = verdict::patch(work, status) else {
             return;
         };
-        let path = format!("{}/status", work_path(work));
+        let path = format!("{}/status", work_path(work.namespace(), work.name()));
         match self.control.merge::<_, Work>(&path, &patch).await {
             Ok(newer) => pass.work = Some(newer),
             Err(failure) if failure.is_not_found() => {}
             Err(failure) => pass.fail(format!("the status is not written: {failure}")),
         }
-    }
-}
-
-/// Whether a request failed because its namespace is not there.
-fn lacks_namespace(failure: &Failure, namespace: &str) -> bool {
-    matches!(failure, Failure::Refused(status)
-        if status.code == 404
-            && !namespace.is_empty()
-            && status
-                .details
-                .as_ref()
-                .is_some_and(|details| details.kind == "namespaces" && details.name == namespace))
-}
-
-/// What a failed request makes of a manifest.
-fn fate(failure: &Failure) -> Fate {
-    if failure.is_passing() {
-        return Fate::Unasked(failure.to_string());
-    }
-    match conflict(failure) {
-        Some(Conflict::Applied(fields)) => Fate::Failed(format!(
-            "{fields}; they stay as they are unless the policy's conflictResolution is Overwrite"
-        )),
-        _ => Fate::Failed(failure.to_string()),
     }
 }

@@ -1,9 +1,12 @@
-//! What of an object the member itself decides, although its manifest speaks of it: how many replicas there are, where an
-//! autoscaler of the member is at work. It stays as it is there, and a change of it is no drift.
+//! The fields that the member decides although the manifest names them: the replicas of an autoscaled workload, and the
+//! generated selector of a Job. An apply leaves them as they are, and a change of them is not drift.
 
 use std::borrow::Cow;
 
-use evenkeel_shared::stamps::{AGENT_MANAGER, RETAIN_REPLICAS_LABEL};
+use evenkeel_shared::{
+    job,
+    stamps::{AGENT_MANAGER, RETAIN_REPLICAS_LABEL},
+};
 use serde_json::Value;
 
 /// Who a HorizontalPodAutoscaler's controller is in managedFields.
@@ -19,12 +22,48 @@ fn holders(live: &Value) -> impl Iterator<Item = &Value> {
     })
 }
 
-/// Whether the member decides how many replicas there are: the template says so, or an autoscaler there does it. A person
-/// who scales by hand does not count.
-fn is_scaled_there(manifest: &Value, live: &Value) -> bool {
-    let asked = manifest["metadata"]["labels"][RETAIN_REPLICAS_LABEL] == "true";
+fn is_retention_asked(manifest: &Value) -> bool {
+    manifest["metadata"]["labels"][RETAIN_REPLICAS_LABEL] == "true"
+}
+
+/// Returns whether a HorizontalPodAutoscaler set the replicas last, and retention depends on it. Its entry in managedFields
+/// outlives it, so the caller has to check that it still exists. A person who scales by hand does not count.
+pub fn was_autoscaled(manifest: &Value, live: &Value) -> bool {
     let scales = |entry: &Value| entry["subresource"] == "scale" && entry["manager"] == AUTOSCALER;
-    asked || holders(live).any(scales)
+    !is_retention_asked(manifest) && holders(live).any(scales)
+}
+
+fn is_scaled_there(manifest: &Value, live: &Value) -> bool {
+    is_retention_asked(manifest) || was_autoscaled(manifest, live)
+}
+
+/// Repeats a Job's generated selector and pod labels in its manifest if a manager owns the selector, as after a takeover or
+/// after a manifest with an empty selector. An apply without them would remove them, and they are immutable.
+pub fn retain_job_selector(manifest: &mut Value, live: &Value) {
+    let is_generated = job::is_job(manifest) && manifest["spec"]["manualSelector"] != true;
+    let mut entries = live["metadata"]["managedFields"]
+        .as_array()
+        .into_iter()
+        .flatten();
+    let is_owned = entries.any(|entry| entry.pointer("/fieldsV1/f:spec/f:selector").is_some());
+    let Some(selector) = live
+        .pointer("/spec/selector")
+        .filter(|_| is_generated && is_owned)
+    else {
+        return;
+    };
+    let Some(spec) = manifest.get_mut("spec").and_then(Value::as_object_mut) else {
+        return;
+    };
+    spec.insert("selector".to_owned(), selector.clone());
+    let generated = &live["spec"]["template"]["metadata"]["labels"];
+    let labels = manifest.pointer_mut("/spec/template/metadata/labels");
+    if let Some(labels) = labels.and_then(Value::as_object_mut) {
+        let present = job::GENERATED_LABELS.iter();
+        labels.extend(
+            present.filter_map(|name| Some(((*name).to_owned(), generated.get(name)?.clone()))),
+        );
+    }
 }
 
 fn remove_replicas(manifest: &mut Value) {

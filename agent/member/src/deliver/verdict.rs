@@ -5,15 +5,16 @@ use std::collections::BTreeMap;
 use evenkeel_shared::{
     condition,
     stamps::{
-        APPLIED, DISPATCHING, REASON_APPLIED_FAILED, REASON_APPLIED_SUCCESSFUL, REASON_DISPATCHING,
-        REASON_SUSPEND_DISPATCHING,
+        APPLIED, DEGRADED, DISPATCHING, REASON_APPLIED_FAILED, REASON_APPLIED_SUCCESSFUL,
+        REASON_DISPATCHING, REASON_SUSPEND_DISPATCHING, RELEASED,
     },
     work::{Health, ManifestStatus, ResourceIdentifier, Work, WorkStatus},
 };
 use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde_json::{Map, Value, json};
 
-use super::manifest::ObjectKey;
+use super::{diagnosis::Cause, job, manifest::ObjectKey};
 
 /// Longest message of a condition, in bytes.
 const LONGEST_MESSAGE: usize = 4096;
@@ -28,6 +29,8 @@ pub enum Fate {
     },
     /// It is not, and why.
     Failed(String),
+    /// The manifest was not applied, and `status` describes the object of an earlier manifest.
+    Rejected { why: String, status: Option<Value> },
     /// The member could not be asked: nothing new is known.
     Unasked(String),
 }
@@ -42,16 +45,47 @@ pub struct Result {
     pub fate: Fate,
 }
 
-/// The status of a Work that is held.
-pub fn suspended(work: &Work, now: Timestamp) -> WorkStatus {
+/// What a reconcile learned about pods that do not run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Pods {
+    /// All pods run, or the member names no cause.
+    NoCause,
+    /// The member was not asked, so the last cause stands.
+    NotAsked,
+    /// The pods of this object do not run.
+    Stalled(ObjectKey, Cause),
+}
+
+/// Returns a condition that describes the current generation of a Work.
+fn observed(
+    work: &Work,
+    (type_, status, reason): (&str, &str, &str),
+    message: &str,
+    now: Timestamp,
+) -> Condition {
+    let mut message = message.to_owned();
+    if message.len() > LONGEST_MESSAGE {
+        message.truncate(message.floor_char_boundary(LONGEST_MESSAGE - 4));
+        message.push_str(" ...");
+    }
+    Condition {
+        observed_generation: work.metadata.generation,
+        ..condition::new(type_, status, reason, &message, now)
+    }
+}
+
+/// The status of a Work that is held. `unchanged`: its manifests are those that were applied, so their result still holds.
+pub fn suspended(work: &Work, unchanged: bool, now: Timestamp) -> WorkStatus {
     let mut status = work.status.clone().unwrap_or_default();
-    let held = condition::new(
-        DISPATCHING,
-        "False",
-        REASON_SUSPEND_DISPATCHING,
-        "Work dispatching is in a suspended state.",
-        now,
-    );
+    if unchanged {
+        for condition in &mut status.conditions {
+            if [APPLIED, DEGRADED].contains(&condition.type_.as_str()) {
+                condition.observed_generation = work.metadata.generation;
+            }
+        }
+    }
+    let held = (DISPATCHING, "False", REASON_SUSPEND_DISPATCHING);
+    let held = observed(work, held, "Work dispatching is in a suspended state.", now);
     condition::set(&mut status.conditions, held);
     status
 }
@@ -59,33 +93,50 @@ pub fn suspended(work: &Work, now: Timestamp) -> WorkStatus {
 /// The status of a Work without manifests: what it placed before is still there, and still its own.
 pub fn empty(work: &Work, now: Timestamp) -> WorkStatus {
     let mut status = work.status.clone().unwrap_or_default();
-    let applied = condition::new(
-        APPLIED,
-        "False",
-        REASON_APPLIED_FAILED,
-        "the Work has no manifests: what it placed stays until the Work is deleted",
+    let message = "the Work has no manifests: what it placed stays until the Work is deleted";
+    let applied = observed(
+        work,
+        (APPLIED, "False", REASON_APPLIED_FAILED),
+        message,
         now,
     );
     condition::set(&mut status.conditions, applied);
     status
 }
 
-/// The status of a Work whose manifests were looked after. What could not be asked about stays as it was said before;
-/// only a Work that nothing was said of yet is told to have failed.
-pub fn delivered(work: &Work, results: &[Result], now: Timestamp) -> WorkStatus {
+/// The last status of a Work that left objects in the member. The control plane turns it into an event.
+pub fn released(work: &Work, message: &str, now: Timestamp) -> WorkStatus {
     let mut status = work.status.clone().unwrap_or_default();
-    let dispatching = condition::new(
-        DISPATCHING,
-        "True",
-        REASON_DISPATCHING,
-        "Work is being dispatched to member clusters.",
-        now,
+    let released = observed(work, (RELEASED, "True", "DataProtected"), message, now);
+    condition::set(&mut status.conditions, released);
+    status
+}
+
+/// The status of a Work after its manifests were applied. While the member cannot be asked, the last result stands, but only
+/// for the generation that it was reported for.
+pub fn delivered(work: &Work, results: &[Result], pods: &Pods, now: Timestamp) -> WorkStatus {
+    let mut status = work.status.clone().unwrap_or_default();
+    let dispatching = (DISPATCHING, "True", REASON_DISPATCHING);
+    let message = "Work is being dispatched to member clusters.";
+    condition::set(
+        &mut status.conditions,
+        observed(work, dispatching, message, now),
     );
-    condition::set(&mut status.conditions, dispatching);
-    let known = condition::find(&status.conditions, APPLIED).is_some();
-    if let Some(applied) = applied(results, known, now) {
+    let known = condition::find(&status.conditions, APPLIED)
+        .is_some_and(|applied| applied.observed_generation == work.metadata.generation);
+    if let Some(applied) = applied(work, results, known, now) {
         condition::set(&mut status.conditions, applied);
     }
+    match pods {
+        Pods::Stalled(key, cause) => {
+            let message = format!("{key}: {}", cause.message);
+            let degraded = observed(work, (DEGRADED, "True", &cause.reason), &message, now);
+            condition::set(&mut status.conditions, degraded);
+        }
+        Pods::NotAsked if work.current_condition(DEGRADED).is_some() => {}
+        Pods::NotAsked | Pods::NoCause => status.conditions.retain(|one| one.type_ != DEGRADED),
+    }
+    let degraded = condition::find(&status.conditions, DEGRADED).map(|one| one.message.clone());
     let mut before: BTreeMap<_, _> = std::mem::take(&mut status.manifest_statuses)
         .into_iter()
         .map(|manifest| (identity(&manifest.identifier), manifest))
@@ -95,38 +146,40 @@ pub fn delivered(work: &Work, results: &[Result], now: Timestamp) -> WorkStatus 
         .filter_map(|result| {
             let key = result.key.as_ref()?;
             let identifier = identifier(result, key);
-            match &result.fate {
-                Fate::Placed { status, health } => Some(ManifestStatus {
-                    identifier,
-                    status: status.clone(),
-                    health: Some(health.clone()),
-                }),
-                Fate::Unasked(_) => {
-                    before
-                        .remove(&identity(&identifier))
-                        .map(|known| ManifestStatus {
-                            identifier,
-                            ..known
-                        })
+            let last = before.remove(&identity(&identifier));
+            let is_degraded = |message: &String| message.starts_with(&format!("{key}: "));
+            let (status, health) = match &result.fate {
+                Fate::Placed { status, .. } if degraded.as_ref().is_some_and(is_degraded) => {
+                    (status.clone(), Some(Health::Unhealthy))
                 }
-                Fate::Failed(_) => None,
-            }
+                Fate::Placed { status, health } => (status.clone(), Some(health.clone())),
+                Fate::Rejected { status, .. } => (status.clone(), Some(Health::Unknown)),
+                Fate::Unasked(_) if known => last.map(|last| (last.status, last.health))?,
+                Fate::Unasked(_) => (last?.status, Some(Health::Unknown)),
+                // The status of a finished Job is the record that it ran.
+                Fate::Failed(_) => {
+                    let is_final = |status: &Value| job::finished(status).is_some();
+                    let status = last?.status.filter(|one| job::is_job(key) && is_final(one));
+                    (Some(status?), Some(Health::Unknown))
+                }
+            };
+            Some(ManifestStatus {
+                identifier,
+                status,
+                health,
+            })
         })
         .collect();
     status
 }
 
-fn applied(
-    results: &[Result],
-    known: bool,
-    now: Timestamp,
-) -> Option<k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition> {
+fn applied(work: &Work, results: &[Result], known: bool, now: Timestamp) -> Option<Condition> {
     let mut troubles = Vec::new();
     let mut unasked = false;
     for result in results {
         let why = match &result.fate {
             Fate::Placed { .. } => continue,
-            Fate::Failed(why) => why,
+            Fate::Failed(why) | Fate::Rejected { why, .. } => why,
             Fate::Unasked(why) => {
                 unasked = true;
                 why
@@ -138,10 +191,10 @@ fn applied(
         }
     }
     if troubles.is_empty() {
-        return Some(condition::new(
-            APPLIED,
-            "True",
-            REASON_APPLIED_SUCCESSFUL,
+        let applied = (APPLIED, "True", REASON_APPLIED_SUCCESSFUL);
+        return Some(observed(
+            work,
+            applied,
             "Manifest has been successfully applied",
             now,
         ));
@@ -149,25 +202,19 @@ fn applied(
     let only_unasked = unasked
         && results
             .iter()
-            .all(|result| !matches!(result.fate, Fate::Failed(_)));
+            .all(|result| matches!(result.fate, Fate::Placed { .. } | Fate::Unasked(_)));
     if only_unasked && known {
         return None;
     }
     let placed = results.len() - troubles.len();
-    let mut message = format!(
+    let message = format!(
         "Failed to apply all manifests ({placed}/{}): {}",
         results.len(),
         troubles.join("; ")
     );
-    if message.len() > LONGEST_MESSAGE {
-        let end = message.floor_char_boundary(LONGEST_MESSAGE - 4);
-        message.truncate(end);
-        message.push_str(" ...");
-    }
-    Some(condition::new(
-        APPLIED,
-        "False",
-        REASON_APPLIED_FAILED,
+    Some(observed(
+        work,
+        (APPLIED, "False", REASON_APPLIED_FAILED),
         &message,
         now,
     ))
@@ -239,6 +286,10 @@ pub fn patch(work: &Work, wanted: &WorkStatus) -> Option<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn delivered(work: &Work, results: &[Result], now: Timestamp) -> WorkStatus {
+        super::delivered(work, results, &Pods::NoCause, now)
+    }
 
     fn at(second: i64) -> Timestamp {
         Timestamp::from_second(second).unwrap()
@@ -316,13 +367,18 @@ mod tests {
         let later = delivered(&work, &unasked(), at(3));
         assert_eq!(Some(&later), work.status.as_ref());
         assert_eq!(patch(&work, &later), None);
+
+        work.metadata.generation = Some(2);
+        let edited = delivered(&work, &unasked(), at(4));
+        assert_eq!(applied_of(&edited).0, "False");
+        assert_eq!(edited.manifest_statuses[0].health, Some(Health::Unknown));
     }
 
     #[test]
     fn suspension_keeps_what_was_said() {
         let mut work = Work::default();
         work.status = Some(delivered(&work, &[result("a", placed())], at(1)));
-        let held = suspended(&work, at(2));
+        let held = suspended(&work, true, at(2));
         let dispatching = condition::find(&held.conditions, DISPATCHING).unwrap();
         assert_eq!(dispatching.reason, "SuspendDispatching");
         assert_eq!(applied_of(&held).0, "True");

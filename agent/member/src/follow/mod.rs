@@ -1,7 +1,8 @@
 //! List, then watch, for ever: what the agent knows of both sides comes through here.
 //!
 //! Lists are read in pages and item by item, watches line by line; at most one object is held at a time. A watch that
-//! ends is opened again where it ended; one that cannot be (410) begins with a new list.
+//! ends is opened again where it ended; one that cannot be (410) begins with a new list. So does every watch of a member
+//! that was interrupted: see [`Sink::RELISTS_AFTER_INTERRUPTION`].
 
 mod items;
 mod lines;
@@ -61,6 +62,9 @@ pub enum Event<T> {
 pub trait Sink<T>: Send {
     /// Whether a watch goes on where the last one ended. If not, each begins with a list.
     const RESUMES: bool = true;
+    /// Whether a watch that failed, or ended before its timeout, is followed by a list. The server's etcd may have been
+    /// restored meanwhile, and kube-apiserver accepts a watch from a revision in the future and then stays silent.
+    const RELISTS_AFTER_INTERRUPTION: bool = false;
 
     fn take(&mut self, event: Event<T>) -> impl Future<Output = ()> + Send;
     /// The other side does not answer, or refuses. Called once per try.
@@ -147,7 +151,14 @@ impl Follower {
             self.version = Some(version.clone());
             version
         };
-        self.watch(&version, sink).await
+        let seconds = rand::random_range(WATCH_SECONDS);
+        let started = Instant::now();
+        let watched = self.watch(&version, seconds, sink).await;
+        let timed_out = watched.is_ok() && started.elapsed().as_secs().abs_diff(seconds) <= 5;
+        if S::RELISTS_AFTER_INTERRUPTION && !timed_out {
+            self.version = None;
+        }
+        watched
     }
 
     fn uri(&self, query: &str) -> String {
@@ -225,9 +236,9 @@ impl Follower {
     async fn watch<T: DeserializeOwned + Send>(
         &mut self,
         version: &str,
+        seconds: u64,
         sink: &mut impl Sink<T>,
     ) -> Result<(), Failure> {
-        let seconds = rand::random_range(WATCH_SECONDS);
         let answer = self
             .open(self.uri(&format!(
                 "watch=true&allowWatchBookmarks=true&resourceVersion={version}&timeoutSeconds={seconds}"

@@ -44,6 +44,8 @@ impl Count {
 pub struct PodSink(pub Count);
 
 impl Sink<PodItem> for PodSink {
+    const RELISTS_AFTER_INTERRUPTION: bool = true;
+
     async fn take(&mut self, event: Event<PodItem>) {
         let census = &self.0.census;
         match event {
@@ -63,6 +65,8 @@ impl Sink<PodItem> for PodSink {
 pub struct NodeSink(pub Count);
 
 impl Sink<NodeItem> for NodeSink {
+    const RELISTS_AFTER_INTERRUPTION: bool = true;
+
     async fn take(&mut self, event: Event<NodeItem>) {
         let census = &self.0.census;
         match event {

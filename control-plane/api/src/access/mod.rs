@@ -165,6 +165,11 @@ pub trait Admission: Send + Sync {
         old: Option<&serde_json::Value>,
         new: Option<&mut serde_json::Value>,
     ) -> Result<(), crate::failure::Failure>;
+
+    /// Returns the texts of `Warning` headers about an object that was admitted for a create or an update.
+    fn warnings(&self, _attributes: &Attributes, _object: &serde_json::Value) -> Vec<String> {
+        Vec::new()
+    }
 }
 
 /// Is told of every request that was served: who sent it, whomever they acted as, what, and the status code. For

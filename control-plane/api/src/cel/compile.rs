@@ -5,7 +5,7 @@ use kube_cel::cel::{IdedExpr, common::ast::Expr, parser::Parser};
 use serde_json::Value as Json;
 
 use super::{
-    check, cost,
+    check,
     expand::{children, expand},
     meter,
     outline::{self, Flaw, MAX_DEPTH},
@@ -34,8 +34,6 @@ pub(crate) struct Rule {
     pub uses_old: bool,
     /// It also runs when there is no older value.
     pub optional_old: bool,
-    /// At most, over all values of its schema in an object.
-    pub cost: u64,
 }
 
 /// What is wrong with a rule.
@@ -43,12 +41,10 @@ pub(crate) struct Rule {
 pub(crate) enum Problem {
     Rule(String),
     MessageExpression(String),
-    /// It could cost this, which is too much.
-    Cost(u64),
 }
 
-/// Compiles the rule of a schema. `root`: the schema is that of whole objects; `count`: how many values it has at most.
-pub(crate) fn rule(rule: &Json, props: &Props, root: bool, count: u64) -> Result<Rule, Problem> {
+/// Compiles the rule of a schema. `root`: the schema is that of whole objects.
+pub(crate) fn rule(rule: &Json, props: &Props, root: bool) -> Result<Rule, Problem> {
     let text = |field: &str| rule[field].as_str().unwrap_or_default().trim().to_owned();
     let optional_old = rule["optionalOldSelf"] == true;
     let type_ = Type::of(props, if root { Root::Yes } else { Root::No });
@@ -68,10 +64,6 @@ pub(crate) fn rule(rule: &Json, props: &Props, root: bool, count: u64) -> Result
         return Err(Problem::Rule(
             "cel expression must evaluate to a bool".into(),
         ));
-    }
-    let limit = cost::estimate(&expr, cost::UNBOUNDED.min(bound(props))).saturating_mul(count);
-    if limit > cost::RULE_LIMIT {
-        return Err(Problem::Cost(limit));
     }
     let message_expression = match text("messageExpression") {
         text if text.is_empty() => None,
@@ -101,7 +93,6 @@ pub(crate) fn rule(rule: &Json, props: &Props, root: bool, count: u64) -> Result
         },
         field_path: text("fieldPath"),
         optional_old,
-        cost: limit,
     })
 }
 
@@ -162,25 +153,6 @@ fn mentions(expr: &IdedExpr, name: &str) -> bool {
     let mut found = matches!(&expr.expr, Expr::Ident(other) if other == name);
     children(expr, &mut |child| found |= mentions(child, name));
     found
-}
-
-/// The most elements that any list or map in the values of a schema may have.
-fn bound(props: &Props) -> u64 {
-    let checks = props.checks.as_deref();
-    let own = match &props.type_ {
-        Some(crate::structural::JsonType::Array) => checks.and_then(|checks| checks.max_items),
-        Some(crate::structural::JsonType::Object) => match &props.additional {
-            crate::structural::Additional::Schema(_) => {
-                checks.and_then(|checks| checks.max_properties)
-            }
-            _ => Some(props.properties.len() as u64),
-        },
-        _ => Some(1),
-    };
-    props
-        .below()
-        .map(bound)
-        .fold(own.unwrap_or(cost::UNBOUNDED), u64::max)
 }
 
 /// A rule as error texts show it: with all fields of the reference server's own type, in their order.
@@ -290,22 +262,17 @@ mod tests {
             ),
         ];
         for (text, want) in table {
-            let problem = rule(&json!({"rule": text}), &props(), false, 1).unwrap_err();
+            let problem = rule(&json!({"rule": text}), &props(), false).unwrap_err();
             assert_eq!(
                 problem,
                 Problem::Rule(format!("compilation failed: {want}")),
                 "{text}"
             );
         }
-        let problem = rule(&json!({"rule": "self.n"}), &props(), false, 1).unwrap_err();
+        let problem = rule(&json!({"rule": "self.n"}), &props(), false).unwrap_err();
         assert_eq!(
             problem,
             Problem::Rule("cel expression must evaluate to a bool".into())
-        );
-        let nested = "self.l.all(a, self.l.all(b, a != b))";
-        let problem = rule(&json!({"rule": nested}), &props(), false, 1).unwrap_err();
-        assert!(
-            matches!(problem, Problem::Cost(cost) if too_dear("it", cost, 10_000_000).contains("by factor of more than 100x"))
         );
     }
 
@@ -327,7 +294,7 @@ mod tests {
             "ip.isCanonical(self.s) && cidr('10.0.0.0/8').containsIP(self.s)",
             "!format.dns1123Label().validate(self.s).hasValue()",
         ] {
-            let compiled = rule(&json!({"rule": text}), &props(), false, 1);
+            let compiled = rule(&json!({"rule": text}), &props(), false);
             assert!(compiled.is_ok(), "{text}: {compiled:?}");
         }
     }
@@ -336,7 +303,7 @@ mod tests {
         /// Any text compiles or is refused.
         #[test]
         fn never_panics(text in "[a-z(){}\\[\\].,'\" 0-9=<>&|!?:+*/%-]{0,60}", before in "(self\\.[nsl]( == |\\.all\\(x, )?)?") {
-            let _ = rule(&json!({"rule": format!("{before}{text}"), "messageExpression": text}), &props(), true, 1);
+            let _ = rule(&json!({"rule": format!("{before}{text}"), "messageExpression": text}), &props(), true);
         }
     }
 }

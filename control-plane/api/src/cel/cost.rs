@@ -12,13 +12,8 @@ use super::{
     types::escape,
 };
 
-/// What one rule may cost by its schema alone. The estimate is coarse, so that this is far above what all rules of a
-/// request may cost when they run.
-pub(super) const RULE_LIMIT: u64 = 100_000_000;
 /// What all rules of one request may cost.
 pub(super) const REQUEST_LIMIT: u64 = 10_000_000;
-/// Elements of a list or map without a bound of its own.
-pub(crate) const UNBOUNDED: u64 = 1 << 20;
 
 /// The cost of an expression when ranges have this many elements, save those that are written out.
 pub(super) fn estimate(expr: &IdedExpr, elements: u64) -> u64 {

@@ -8,13 +8,14 @@
 //! - [`types`]: the types of expressions, and those of schemas
 //! - [`check`]: whether the types of an expression fit, and [`functions`] what functions there are
 //! - [`place`]: where in the text something is
-//! - [`cost`]: what an expression costs at most, and [`meter`] what it costs while it runs
+//! - [`estimate`]: what a rule may cost by its schema, [`cost`]: on one object, and [`meter`]: while it runs
 //! - [`value`]: JSON as values of the language
 //! - [`run`]: all rules of a schema over an object
 
 mod check;
 pub(crate) mod compile;
 mod cost;
+pub(crate) mod estimate;
 mod expand;
 mod functions;
 mod meter;
@@ -23,5 +24,3 @@ mod place;
 pub(crate) mod run;
 mod types;
 mod value;
-
-pub(crate) use cost::UNBOUNDED;

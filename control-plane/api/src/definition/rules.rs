@@ -94,6 +94,13 @@ pub(super) fn update(new: &Value, old: &Value) -> Vec<FieldError> {
             return vec![error];
         }
         spec(&new["spec"], &mut errors);
+        // A stored CRD stays editable with the cost that its rules have, as in Kubernetes.
+        let is_cost = |error: &FieldError| error.message.contains("estimated");
+        if errors.iter().any(is_cost) {
+            let mut before = Vec::new();
+            spec(&old["spec"], &mut before);
+            errors.retain(|error| !(is_cost(error) && before.contains(error)));
+        }
     }
     stored_versions(new, &mut errors);
     errors

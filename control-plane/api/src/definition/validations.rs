@@ -6,8 +6,8 @@ use serde_json::Value;
 use super::{items, text};
 use crate::{
     cel::{
-        UNBOUNDED,
-        compile::{self, Problem},
+        compile::{self, Problem, Rule},
+        estimate::{self, RULE_LIMIT, SCHEMA_LIMIT},
     },
     show::jsonpath::JsonPath,
     structural::{Additional, ListKind, Props},
@@ -26,7 +26,7 @@ const REASONS: [&str; 4] = [
 pub(super) fn check(schema: &Value, props: &Props, path: &str, errors: &mut Vec<FieldError>) {
     let place = Place {
         root: true,
-        count: 1,
+        count: Some(1),
         without_old: None,
     };
     let mut costs = Costs::default();
@@ -34,34 +34,56 @@ pub(super) fn check(schema: &Value, props: &Props, path: &str, errors: &mut Vec<
     costs.tell(path, errors);
 }
 
-/// What the reference server lets one rule cost, and all rules of a schema.
-const BUDGETS: (u64, u64) = (10_000_000, 100_000_000);
-
-/// What rules cost, and where they are. Ours are estimated otherwise than the reference server's, so that all of them
-/// together are spoken of only when one alone is too much.
+/// The estimated costs of a schema's expressions, each with its path.
 #[derive(Default)]
 struct Costs {
     rules: Vec<(u64, String)>,
-    is_too_much: bool,
 }
 
 impl Costs {
+    /// Adds the expressions of a rule, and reports those that are too expensive by themselves.
+    fn add(
+        &mut self,
+        rule: &Rule,
+        props: &Props,
+        path: &str,
+        place: &Place,
+        errors: &mut Vec<FieldError>,
+    ) {
+        let count = place.count.unwrap_or_else(|| estimate::cardinality(props));
+        let message = rule
+            .message_expression
+            .iter()
+            .map(|expr| ("messageExpression", expr, 1));
+        for (field, expr, count) in [("rule", &rule.expr, count)].into_iter().chain(message) {
+            let (cost, path) = (
+                estimate::cost(expr, props).saturating_mul(count),
+                format!("{path}.{field}"),
+            );
+            if cost > RULE_LIMIT {
+                let why = compile::too_dear(&format!("estimated {field} cost"), cost, RULE_LIMIT);
+                errors.push(FieldError::forbidden(path.clone(), &why));
+            }
+            self.rules.push((cost, path));
+        }
+    }
+
     fn tell(mut self, path: &str, errors: &mut Vec<FieldError>) {
         const NAMED: usize = 4;
-        if !self.is_too_much {
-            return;
-        }
         let all = self.rules.iter();
         let all = all.fold(0_u64, |sum, (cost, _)| sum.saturating_add(*cost));
+        if all <= SCHEMA_LIMIT {
+            return;
+        }
         self.rules.sort_by_key(|(cost, _)| std::cmp::Reverse(*cost));
         let why = "contributed to estimated rule cost total exceeding cost limit for entire OpenAPIv3 schema";
         // What is a hundredth of the whole at least.
-        self.rules.retain(|(cost, _)| *cost >= BUDGETS.1 / 100);
+        self.rules.retain(|(cost, _)| *cost >= SCHEMA_LIMIT / 100);
         for (_, rule) in self.rules.into_iter().take(NAMED) {
             errors.push(FieldError::forbidden(rule, why));
         }
         let what = "x-kubernetes-validations estimated rule cost total for entire OpenAPIv3 schema";
-        let why = compile::too_dear(what, all, BUDGETS.1);
+        let why = compile::too_dear(what, all, SCHEMA_LIMIT);
         errors.push(FieldError::forbidden(path, &why));
     }
 }
@@ -70,8 +92,8 @@ impl Costs {
 #[derive(Clone)]
 struct Place {
     root: bool,
-    /// How many values of it an object has at most.
-    count: u64,
+    /// How many values of it an object has at most; `None`: a list or map above it has no bound.
+    count: Option<u64>,
     /// The list whose elements cannot be told apart from one state of the object to the next.
     without_old: Option<String>,
 }
@@ -95,7 +117,7 @@ fn node(
         );
     }
     let checks = props.checks.as_deref();
-    let times = |bound: Option<u64>| place.count.saturating_mul(bound.unwrap_or(UNBOUNDED));
+    let times = |bound: Option<u64>| Some(place.count?.saturating_mul(bound?));
     let below = Place {
         root: false,
         ..place.clone()
@@ -162,10 +184,10 @@ fn one(
     if errors.len() > mark {
         return;
     }
-    let compiled = compile::rule(rule, props, place.root, place.count);
-    let (field, kind, why) = match compiled {
+    let compiled = compile::rule(rule, props, place.root);
+    let (field, why) = match compiled {
         Ok(compiled) => {
-            costs.rules.push((compiled.cost, format!("{path}.rule")));
+            costs.add(&compiled, props, path, place, errors);
             if let Some(list) = place.without_old.as_deref().filter(|_| compiled.uses_old) {
                 errors.push(FieldError::invalid(
                     format!("{path}.rule"),
@@ -177,23 +199,13 @@ fn one(
             }
             return;
         }
-        Err(Problem::Rule(why)) => ("rule", FieldErrorKind::Invalid, why),
-        Err(Problem::MessageExpression(why)) => ("messageExpression", FieldErrorKind::Invalid, why),
-        Err(Problem::Cost(cost)) => {
-            costs.rules.push((cost, format!("{path}.rule")));
-            costs.is_too_much = true;
-            let why = compile::too_dear("estimated rule cost", cost, BUDGETS.0);
-            ("rule", FieldErrorKind::Forbidden, why)
-        }
-    };
-    let message = match kind {
-        FieldErrorKind::Forbidden => format!("Forbidden: {why}"),
-        _ => format!("Invalid value: {}: {why}", compile::shown(rule)),
+        Err(Problem::Rule(why)) => ("rule", why),
+        Err(Problem::MessageExpression(why)) => ("messageExpression", why),
     };
     errors.push(FieldError {
-        kind,
+        kind: FieldErrorKind::Invalid,
         path: format!("{path}.{field}"),
-        message,
+        message: format!("Invalid value: {}: {why}", compile::shown(rule)),
     });
 }
 

@@ -3,7 +3,7 @@
 
 use serde_json::{Number, Value};
 
-use crate::cel::{UNBOUNDED, compile};
+use crate::cel::compile;
 
 use super::{Additional, Bound, Checks, JsonType, ListKind, Props, pattern};
 
@@ -13,30 +13,26 @@ pub(crate) const MAX_DEPTH: usize = 64;
 /// Reads a schema.
 pub(crate) fn read(schema: &Value) -> Props {
     let mut props = node(schema, 0);
-    rules(&mut props, schema, true, 1);
+    rules(&mut props, schema, true);
     props
 }
 
 /// Compiles the rules of a schema and of those in it, from the inside out.
-fn rules(props: &mut Props, schema: &Value, root: bool, count: u64) {
-    let checks = props.checks.as_deref();
-    let items = checks.and_then(|checks| checks.max_items);
-    let values = checks.and_then(|checks| checks.max_properties);
-    let times = |bound: Option<u64>| count.saturating_mul(bound.unwrap_or(UNBOUNDED));
+fn rules(props: &mut Props, schema: &Value, root: bool) {
     for (name, below) in &mut props.properties {
-        rules(below, &schema["properties"][name], false, count);
+        rules(below, &schema["properties"][name], false);
     }
     if let Additional::Schema(below) = &mut props.additional {
-        rules(below, &schema["additionalProperties"], false, times(values));
+        rules(below, &schema["additionalProperties"], false);
     }
     if let Some(below) = &mut props.items {
-        rules(below, &schema["items"], false, times(items));
+        rules(below, &schema["items"], false);
     }
     props.rules = schema["x-kubernetes-validations"]
         .as_array()
         .into_iter()
         .flatten()
-        .filter_map(|rule| compile::rule(rule, props, root, count).ok())
+        .filter_map(|rule| compile::rule(rule, props, root).ok())
         .collect();
     props.has_rules = !props.rules.is_empty() || props.below().any(|below| below.has_rules);
 }

@@ -118,7 +118,7 @@ pub(crate) async fn insert(
     write::complete(&mut object, kind);
     write::admit(server, call, "create", None, Some(&mut object))?;
     write::check(call, &object, None)?;
-    let warnings = kind.strategy.warnings(&object, None);
+    let warnings = write::warnings(server, call, &object, None);
     meta::drop_empty(&mut object);
     let key = call.key(&name);
     if options.dry_run {

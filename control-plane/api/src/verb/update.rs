@@ -273,7 +273,7 @@ pub(super) fn prepare(
     }
     // A scale is stored as the object that it is a part of.
     if matches!(part, Part::Main | Part::Scale) {
-        warnings.extend(kind.strategy.warnings(new, Some(old)));
+        warnings.extend(write::warnings(server, call, new, Some(old)));
     }
     meta::drop_empty(new);
     Ok(warnings)

@@ -258,6 +258,20 @@ pub(crate) fn admit(
     Ok(())
 }
 
+/// Returns the warnings of the kind and of the admission chain about an object that is written.
+pub(crate) fn warnings(
+    server: &Server,
+    call: &Call,
+    new: &Value,
+    old: Option<&Value>,
+) -> Vec<String> {
+    let mut warnings = call.kind.strategy.warnings(new, old);
+    for admission in server.admissions() {
+        warnings.extend(admission.warnings(&call.attributes, new));
+    }
+    warnings
+}
+
 /// The resourceVersion that a write was made against: `None` for an unconditional one.
 pub(crate) fn condition(object: &Value) -> Result<Option<Revision>, Failure> {
     match meta::resource_version(object) {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use evenkeel_hosted::operation::Operation;
 use serde_json::Value;
 
-use crate::{
+use crate::model::{
     pool,
     world::{LEAVES, set, start},
 };

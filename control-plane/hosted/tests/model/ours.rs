@@ -8,7 +8,7 @@ use evenkeel_hosted::{
 use evenkeel_shared::hosted::{ConflictPolicy, Provider};
 use serde_json::Value;
 
-use crate::{
+use crate::model::{
     cloud::{Cloud, Fate},
     pool,
     world::{LEAVES, Random, get, start},

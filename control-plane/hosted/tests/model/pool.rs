@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::world::{LEAVES, Side, get};
+use crate::model::world::{LEAVES, Side, get};
 
 pub const NAME: &str = "z";
 /// Where it is; its leaves begin with this.

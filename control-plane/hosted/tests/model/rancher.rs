@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use crate::world::start;
+use crate::model::world::start;
 
 pub struct Rancher {
     pub config: Value,

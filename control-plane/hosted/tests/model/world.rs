@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::{
+use crate::model::{
     ours::Ours,
     pool::{self, Pool, What},
     rancher::Rancher,

@@ -2,7 +2,7 @@ use evenkeel_placement::{affinity, fleet::ClusterView};
 use evenkeel_shared::{cluster::Cluster, placement::ClusterAffinity};
 use serde_json::json;
 
-use crate::{exact, from};
+use crate::karmada::{exact, from};
 
 #[test]
 fn clusters_are_matched_as_in_the_reference() {

@@ -5,7 +5,7 @@ use evenkeel_shared::{
 };
 use serde_json::{Value, json};
 
-use crate::{Outcome, check, from};
+use crate::karmada::{Outcome, check, from};
 
 #[test]
 fn room_is_estimated_as_in_the_reference() {

@@ -2,7 +2,7 @@ use evenkeel_placement::division::completions::{divide, wanted};
 use evenkeel_shared::binding::TargetCluster;
 use serde_json::{Map, Value, json};
 
-use crate::{exact, from};
+use crate::karmada::{exact, from};
 
 #[test]
 fn completions_are_divided_as_in_the_reference() {

@@ -8,7 +8,7 @@ use evenkeel_shared::{
 };
 use serde_json::Value;
 
-use crate::{Outcome, check, from};
+use crate::karmada::{Outcome, check, from};
 
 #[test]
 fn replicas_are_divided_as_in_the_reference() {

@@ -16,7 +16,7 @@ use evenkeel_shared::{
 };
 use serde_json::{Value, json};
 
-use crate::{Outcome, check, from};
+use crate::karmada::{Outcome, check, from};
 
 #[test]
 fn groups_are_chosen_as_in_the_reference() {

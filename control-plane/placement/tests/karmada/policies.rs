@@ -2,7 +2,7 @@ use evenkeel_placement::claim::{self, Closeness, Contender, Template};
 use evenkeel_shared::policy::{ClusterPropagationPolicy, PropagationPolicy};
 use serde_json::{Map, Value, json};
 
-use crate::{exact, from};
+use crate::karmada::{exact, from};
 
 #[test]
 fn policies_claim_as_in_the_reference() {

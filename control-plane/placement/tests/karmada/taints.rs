@@ -5,7 +5,7 @@ use evenkeel_shared::taint::{self, Eviction};
 use k8s_openapi::api::core::v1::{Taint, Toleration};
 use serde_json::json;
 
-use crate::{exact, from};
+use crate::karmada::{exact, from};
 
 #[test]
 fn taints_keep_out_and_evict_as_in_the_reference() {

@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 use evenkeel_placement::division::webster::{ByName, Party, allocate};
 use serde_json::{Value, json};
 
-use crate::exact;
+use crate::karmada::exact;
 
 #[test]
 fn seats_are_handed_out_as_in_the_reference() {

@@ -7,7 +7,7 @@ use evenkeel_placement::spread::{
     plan::{PlanError, Wish, plan},
 };
 
-use crate::{
+use crate::spread::{
     instances::{Instance, cross, grid},
     plans::planned,
 };

@@ -5,8 +5,8 @@ use std::{cmp::Reverse, collections::BTreeMap};
 use evenkeel_placement::spread::axis::{Axes, Axis};
 use proptest::prelude::*;
 
-use crate::{
-    cases::cases,
+use crate::cases::cases;
+use crate::spread::{
     instances::Instance,
     plans::{planned, running},
 };

@@ -9,7 +9,7 @@ use evenkeel_placement::spread::{
 };
 use serde_json::json;
 
-use crate::{instances::grid, plans::wish};
+use crate::spread::{instances::grid, plans::wish};
 
 fn explained() -> Explanation {
     let mut instance = grid(&[0, 1, 2, 0], 1);

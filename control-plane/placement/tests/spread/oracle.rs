@@ -3,8 +3,8 @@
 use evenkeel_placement::spread::{axis::Axes, filter::Filter};
 use proptest::prelude::*;
 
-use crate::{
-    cases::cases,
+use crate::cases::cases;
+use crate::spread::{
     instances::{Instance, one_hard, one_soft, several},
     plans::planned,
 };

@@ -9,10 +9,8 @@ use evenkeel_placement::spread::{
 };
 use proptest::{prelude::*, sample::Index};
 
-use crate::{
-    cases::cases,
-    instances::{Instance, fleet, instance, one_hard, several},
-};
+use crate::cases::cases;
+use crate::spread::instances::{Instance, fleet, instance, one_hard, several};
 
 /// A plan of an instance; nothing is excluded.
 pub fn planned(instance: &Instance, previous: &[u64], replicas: u64) -> Plan {
@@ -211,7 +209,7 @@ proptest! {
 
 #[test]
 fn the_fullest_domain_gives_first() {
-    let instance = crate::instances::grid(&[0, 0, 1], 1);
+    let instance = crate::spread::instances::grid(&[0, 0, 1], 1);
     let down = planned(&instance, &[3, 2, 4], 7);
     assert_eq!(
         down.replicas,

@@ -9,10 +9,8 @@ use evenkeel_placement::spread::{
 };
 use proptest::prelude::*;
 
-use crate::{
-    cases::cases,
-    instances::{Instance, fleet, instance, several},
-};
+use crate::cases::cases;
+use crate::spread::instances::{Instance, fleet, instance, several};
 
 /// Places one replica after the other by the exact engine.
 fn one_by_one(axes: &Axes, names: &[&str], capacity: &[u64], replicas: u64) -> Placed {

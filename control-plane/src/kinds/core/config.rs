@@ -40,7 +40,10 @@ impl Strategy for ConfigMap {
         let mut size = 0;
         for field in ["data", "binaryData"] {
             for (key, value) in pairs(object, &format!("/{field}")) {
-                size += value.len();
+                size += match field {
+                    "binaryData" => value.trim_end_matches('=').len() * 3 / 4,
+                    _ => value.len(),
+                };
                 for fault in syntax::config_key(key) {
                     errors.push(FieldError::invalid(
                         format!("{field}[{key}]"),

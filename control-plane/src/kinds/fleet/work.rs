@@ -99,7 +99,8 @@ fn state(object: &Value, type_: &str) -> Value {
 /// What the first of these conditions says that is not True; nothing when all are.
 fn why_not(object: &Value, types: &[&str]) -> Value {
     let conditions = types.iter().filter_map(|type_| condition(object, type_));
-    let mut wrong = conditions.filter(|condition| condition["status"] != "True");
+    let wrong = conditions.filter(|condition| condition["status"] != "True");
+    let mut wrong = wrong.chain(condition(object, evenkeel_shared::stamps::DEGRADED));
     wrong
         .next()
         .map_or(Value::Null, |wrong| wrong["message"].clone())
@@ -147,7 +148,7 @@ fn work() -> Vec<Column> {
         wide(
             "WHY-NOT",
             "string",
-            "Why it is not applied.",
+            "Why it is not applied, or its pods do not run.",
             |object, _| why_not(object, &["Dispatching", "Applied"]),
         ),
         created(),
@@ -191,7 +192,7 @@ fn binding() -> Vec<Column> {
         wide(
             "WHY-NOT",
             "string",
-            "Why it is not scheduled, or not applied everywhere.",
+            "Why it is not scheduled, not applied everywhere, or its pods do not run.",
             |object, _| why_not(object, &["Scheduled", "FullyApplied"]),
         ),
         created(),

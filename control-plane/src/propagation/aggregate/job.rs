@@ -8,12 +8,7 @@ use super::{condition_of, is_true, number};
 
 /// How a Job has ended, if it has: as the first of its conditions says that speaks of it.
 fn end(status: &Value) -> Option<&str> {
-    let conditions = status["conditions"].as_array()?.iter();
-    let mut ends = conditions
-        .filter(|condition| condition["status"] == "True")
-        .filter_map(|condition| condition["type"].as_str())
-        .filter(|type_| ["Complete", "Failed"].contains(type_));
-    ends.next()
+    evenkeel_shared::job::final_condition(status)?["type"].as_str()
 }
 
 /// A Job is complete when all its copies are, and failed when one is; then it is left alone. It has begun when all of them

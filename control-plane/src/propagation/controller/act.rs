@@ -1,9 +1,10 @@
 //! Carries out what was decided, each write against the revision that the decision saw.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_api::{failure::Failure, kind::Kind, local::Preconditions};
-use evenkeel_shared::names;
+use evenkeel_shared::{names, work::Work};
+use serde_json::Value;
 
 use super::{Controller, encode, place::Place};
 use crate::propagation::decide::{Action, Snapshot};
@@ -50,15 +51,8 @@ impl Controller {
                     .delete(&place.kind, namespace, name, &same)
                     .await
             }
-            Action::CreateWork { .. } | Action::UpdateWork { .. } => {
-                self.act_on_work(action, &place.work, None).await
-            }
-            Action::DeleteWork { ref cluster } => {
-                let uid = snapshot
-                    .works
-                    .get(cluster)
-                    .and_then(|work| work.metadata.uid.clone());
-                self.act_on_work(action, &place.work, uid).await
+            Action::CreateWork { .. } | Action::UpdateWork { .. } | Action::DeleteWork { .. } => {
+                self.act_on_work(action, &snapshot.works).await
             }
             Action::UpdateTemplateStatus(template) => {
                 self.client.replace_status(kind, namespace, template).await
@@ -66,12 +60,28 @@ impl Controller {
         }
     }
 
-    /// Writes a Work; `uid` is that of one that is to be deleted.
+    /// Deletes a template, unless it has changed since it was read.
+    pub(super) async fn delete_template(
+        &self,
+        kind: &Arc<Kind>,
+        template: &Value,
+    ) -> Result<(), Failure> {
+        let field = |name: &str| template["metadata"][name].as_str();
+        let unchanged = Preconditions {
+            uid: field("uid").map(str::to_owned),
+            resource_version: field("resourceVersion").map(str::to_owned),
+        };
+        let name = field("name").unwrap_or_default();
+        self.client
+            .delete(kind, field("namespace"), name, &unchanged)
+            .await
+    }
+
+    /// Writes a Work. `standing` are the Works that the plan saw, by cluster.
     pub(super) async fn act_on_work(
         &self,
         action: Action,
-        name: &str,
-        uid: Option<String>,
+        standing: &BTreeMap<String, Work>,
     ) -> Result<(), Failure> {
         let works = &self.kinds.works;
         match action {
@@ -87,12 +97,15 @@ impl Controller {
             }
             Action::DeleteWork { cluster } => {
                 let namespace = names::execution_namespace(&cluster);
+                let Some(work) = standing.get(&cluster) else {
+                    return Ok(());
+                };
                 let same = Preconditions {
-                    uid,
+                    uid: work.metadata.uid.clone(),
                     ..Preconditions::default()
                 };
                 self.client
-                    .delete(works, Some(&namespace), name, &same)
+                    .delete(works, Some(&namespace), work.name(), &same)
                     .await
             }
             _ => Ok(()),

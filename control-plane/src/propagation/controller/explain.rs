@@ -13,7 +13,7 @@ use evenkeel_shared::{
 use evenkeel_store::{Object, Resource};
 use serde_json::{Value, json};
 
-use super::{Controller, decode, place::Place};
+use super::{Controller, decode};
 use crate::{
     clock, kinds,
     propagation::{
@@ -21,6 +21,7 @@ use crate::{
         decide::{Snapshot, explained},
         explain,
         index::TemplateKey,
+        status::{Delivery, Problems},
         template::Facts,
     },
 };
@@ -42,9 +43,9 @@ impl Controller {
     pub(super) fn explained_anew(&self, key: &TemplateKey) {
         if self.explained.is_watched()
             && let Some(kind) = self.registry.table().find_resource(&key.resource)
+            && let Ok((place, _)) = self.locate(kind, key)
         {
-            let binding = Place::of(&self.kinds, kind, key).binding;
-            self.explained.changed(binding);
+            self.explained.changed(place.binding);
         }
     }
 
@@ -79,7 +80,17 @@ impl Controller {
             .others_of(&key, namespace, groups.as_ref());
         let status = match explained(&snapshot, clock::now()) {
             Some((wanted, decision)) => {
-                explain::status(&standing, &wanted, &decision, found.fleet.len())
+                let mut status = explain::status(&standing, &wanted, &decision, found.fleet.len());
+                let cluster = |name: &str| {
+                    found
+                        .fleet
+                        .iter()
+                        .find(|one| one.name == name)
+                        .map(Arc::as_ref)
+                };
+                let problems = Problems::of(&snapshot.works, &Delivery::default(), cluster);
+                explain::add_problems(&mut status, &problems);
+                status
             }
             None => nothing("no policy claims the template, and nothing needs it"),
         };

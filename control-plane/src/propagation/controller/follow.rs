@@ -15,7 +15,9 @@ use tokio_util::{
     task::{AbortOnDropHandle, TaskTracker},
 };
 
-use super::{CONCURRENCY, Controller, decode, find::priority_classes, room::RELEASED};
+use super::{
+    CONCURRENCY, Controller, decode, dependents::crds, find::priority_classes, room::RELEASED,
+};
 use crate::{
     failover::Gate,
     propagation::{
@@ -64,6 +66,8 @@ impl Controller {
         self.until_synced(&stop).await;
         self.explained.all_changed();
         let turn = async |key| {
+            // The leader records the events.
+            self.left_behind.lock().remove(&key);
             self.explained_anew(&key);
             Turn::Done
         };
@@ -278,6 +282,7 @@ impl Controller {
             }
             // What goes where it goes has to follow.
             self.due.mark_all(self.needs.of(&template));
+            self.due.mark_all(self.rollouts.dependents(&template));
             self.due.mark(template);
         }
         // Other changes of where things go are made here, and mark it themselves.
@@ -287,7 +292,8 @@ impl Controller {
     }
 
     pub(super) fn mark_namespace(&self, namespace: Option<&str>) {
-        if let Some(name) = namespace.filter(|name| namespaces::follows(name)) {
+        if let Some(name) = namespace.filter(|name| namespaces::is_propagated(name, &self.skipped))
+        {
             let key = Key::new(self.kinds.namespaces.resource(), None, name);
             self.due.mark(key);
         }
@@ -312,11 +318,27 @@ impl Controller {
         let template = if change == EventKind::Deleted {
             self.index.remove_work(key)
         } else {
-            self.index.put_work(object, &self.registry.table())
+            self.index
+                .put_bound_work(object, &self.registry.table(), |key| self.store.get(key))
         };
-        if let Some(template) = template {
-            self.due.mark(template);
+        let Some(template) = template else { return };
+        if change == EventKind::Deleted {
+            self.note_left_behind(&template, object);
         }
+        if change != EventKind::Modified {
+            // A CRD stays in the clusters that have custom resources of its kind.
+            let name = format!(
+                "{}.{}",
+                template.resource.plural(),
+                template.resource.group()
+            );
+            let crd = Key::new(crds(), None, &name);
+            if self.store.get(&crd).is_some() {
+                self.due.mark(crd);
+            }
+        }
+        self.due.mark_all(self.rollouts.dependents(&template));
+        self.due.mark(template);
     }
 
     /// Marks everything that is bound, in one namespace if that is given.

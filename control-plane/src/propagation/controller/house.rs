@@ -16,7 +16,6 @@ use super::{Controller, all_of, decode};
 use crate::propagation::{
     decide::{Action, Step},
     namespaces::{self, Wanted},
-    policies::Claimed,
     template::Facts,
     work::targets,
 };
@@ -38,7 +37,7 @@ impl Controller {
     /// Brings a namespace to the clusters that a template in it is about to reach and that do not have it. Everything else is
     /// for the namespace's own turn, which looks at all that is in it.
     pub(super) async fn bring_namespace(&self, name: &str, steps: &[Step]) -> Result<(), Failure> {
-        if name.is_empty() || !namespaces::follows(name) {
+        if !namespaces::is_propagated(name, &self.skipped) {
             return Ok(());
         }
         let mut missing: BTreeSet<String> = steps
@@ -59,7 +58,7 @@ impl Controller {
 
     /// Brings a namespace to where its content goes, and takes it back from where that goes no more.
     pub(super) async fn see_to_namespace(&self, name: &str) -> Result<(), Failure> {
-        if name.is_empty() || !namespaces::follows(name) {
+        if !namespaces::is_propagated(name, &self.skipped) {
             return Ok(());
         }
         let work_name = names::work_name("Namespace", name, "");
@@ -111,7 +110,6 @@ impl Controller {
         works: &BTreeMap<String, Work>,
     ) -> Result<(), Failure> {
         self.tell_misfits(name, &misfits).await;
-        let work_name = names::work_name("Namespace", name, "");
         all_of(steps, |step| {
             tracing::debug!(
                 namespace = name,
@@ -119,13 +117,7 @@ impl Controller {
                 reason = step.reason,
                 "propagation"
             );
-            let uid = match &step.action {
-                Action::DeleteWork { cluster } => works
-                    .get(cluster)
-                    .and_then(|work| work.metadata.uid.clone()),
-                _ => None,
-            };
-            let written = self.act_on_work(step.action, &work_name, uid);
+            let written = self.act_on_work(step.action, works);
             written.map(|outcome| match outcome {
                 // The turn of another template in it was faster.
                 Err(failure) if failure.reason == "AlreadyExists" => Ok(()),
@@ -156,7 +148,7 @@ impl Controller {
             }
         }
         let facts = self.namespace(name)?.as_ref().map(Facts::of);
-        if let Some(Claimed::By(claim)) = facts.map(|facts| self.policies.claim(&facts, None)) {
+        if let Some(claim) = facts.and_then(|facts| self.policies.best_match(&facts)) {
             let (fleet, _) = self.fleet.views();
             let named = fleet
                 .iter()

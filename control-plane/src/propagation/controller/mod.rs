@@ -1,12 +1,14 @@
 //! Carries out what is decided for templates: [`follow`] marks those that a change concerns, [`find`] reads what a decision
 //! looks at, [`room`] keeps account of what was given away, [`waiting`] of who wants some, [`act`] writes, [`tell`] says so;
-//! [`rests`] keeps large ones from taking all the time.
+//! [`rests`] keeps large ones from taking all the time. [`notices`] records events about problems.
 
 mod act;
+mod dependents;
 mod explain;
 mod find;
 mod follow;
 mod house;
+mod notices;
 mod place;
 mod rests;
 mod room;
@@ -15,7 +17,7 @@ mod tell;
 mod waiting;
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     sync::{
         Arc, Weak,
         atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -36,9 +38,9 @@ use parking_lot::{Mutex, RwLock};
 use serde_json::Value;
 use tokio::{sync::Notify, time::Instant};
 
-use self::{find::Found, rests::Rests, waiting::Waiting};
+use self::{find::Found, notices::LeftBehind, rests::Rests, waiting::Waiting};
 use super::{
-    decide::{Plan, Snapshot, Step},
+    decide::{Action, Plan, Snapshot, Step},
     index::{Index, TemplateKey},
     known::Follower,
     metrics::{Metrics, Stage},
@@ -46,6 +48,7 @@ use super::{
     overrides,
     policies::Policy,
     question,
+    skipped::SkippedNamespaces,
 };
 use crate::{
     clock::{self, Stopwatch},
@@ -78,6 +81,13 @@ pub struct Controller {
     overrides: Follower<overrides::Policy>,
     index: Index,
     needs: Needs,
+    /// For each former dependency, the workloads whose rollout it waits for.
+    rollouts: Needs,
+    skipped: SkippedNamespaces,
+    /// Why the last writes for a template were rejected: by cluster, and under the empty name for its binding and status.
+    rejected: Mutex<HashMap<TemplateKey, BTreeMap<String, String>>>,
+    /// The objects that members kept, until an event has named them.
+    left_behind: Mutex<HashMap<TemplateKey, Vec<LeftBehind>>>,
     due: Due<TemplateKey>,
     /// What bindings hold of the fleet beside what it reports.
     occupancy: Mutex<Occupancy<TemplateKey>>,
@@ -123,6 +133,10 @@ impl Controller {
             overrides: Follower::default(),
             index: Index::default(),
             needs: Needs::default(),
+            rollouts: Needs::default(),
+            skipped: SkippedNamespaces::default(),
+            rejected: Mutex::default(),
+            left_behind: Mutex::default(),
             due: Due::default(),
             occupancy: Mutex::default(),
             stopwatch: Stopwatch::start(),
@@ -140,6 +154,13 @@ impl Controller {
     #[must_use]
     pub fn with_defaults(mut self, defaults: Defaults) -> Self {
         self.defaults = Arc::new(defaults);
+        self
+    }
+
+    /// With other namespaces that are not propagated.
+    #[must_use]
+    pub fn with_skipped_namespaces(mut self, skipped: SkippedNamespaces) -> Self {
+        self.skipped = skipped;
         self
     }
 
@@ -192,6 +213,7 @@ impl Controller {
             return Turn::Again(left);
         }
         self.metrics.turns.inc();
+        self.report_left_behind(&key).await;
         let served = self.registry.table().find_resource(&key.resource).cloned();
         let Some(kind) = served.or_else(|| self.templates.read().get(&key.resource).cloned())
         else {
@@ -237,10 +259,21 @@ impl Controller {
         let Found {
             template,
             place,
+            deferred,
+            rollouts,
             fleet,
             changes,
             rest,
         } = self.find(kind, key)?;
+        if self
+            .rollouts
+            .set(key, &rollouts)
+            .iter()
+            .any(|new| rollouts.contains(new))
+        {
+            // A rollout may have ended between the snapshot and this registration.
+            self.due.mark(key.clone());
+        }
         let mut snapshot: Snapshot<'_> = rest;
         self.note_waiting(key, snapshot.priority.value(), snapshot.binding.as_ref());
         let (claim, binding) = (snapshot.claim.as_ref(), snapshot.binding.as_ref());
@@ -271,6 +304,8 @@ impl Controller {
             steps,
             moves,
             news,
+            notices,
+            expired,
             next,
             outcome,
             ..
@@ -281,26 +316,54 @@ impl Controller {
         }
         let next = next.map(|seconds| Duration::from_secs(seconds.max(1).unsigned_abs()));
         again = again.into_iter().chain(next).min();
+        if let Some(template) = snapshot.template.filter(|_| expired) {
+            self.delete_template(kind, template).await?;
+        }
         // First, so that no agent has to wait for it.
         self.bring_namespace(namespace, &steps).await?;
+        let rejected = Mutex::new(BTreeMap::new());
         let written = all_of(steps, |step| {
             let action = step.action.name();
             tracing::debug!(template = ?key, action, reason = step.reason, "propagation");
             self.metrics.writes(action);
-            self.act(kind, &place, &snapshot, step.action)
+            let cluster = match &step.action {
+                Action::CreateWork { cluster, .. } | Action::UpdateWork { cluster, .. } => {
+                    cluster.clone()
+                }
+                _ => String::new(),
+            };
+            let (written, rejected) = (self.act(kind, &place, &snapshot, step.action), &rejected);
+            async move {
+                written.await.inspect_err(|failure| {
+                    if notices::is_lasting(failure) {
+                        rejected
+                            .lock()
+                            .insert(cluster, format!("failed to {action}: {}", failure.message));
+                    }
+                })
+            }
         })
         .await;
         took(Stage::Write);
+        self.report_rejections(key, &snapshot, rejected.into_inner())
+            .await;
         if written.is_err() {
             // What was not written takes no room.
-            self.note_binding(key, self.binding(&place)?.as_ref());
+            self.note_binding(key, self.locate(kind, key)?.1.as_ref());
+        }
+        // A notice is new only once, so it must not be lost when the status is written and another write fails.
+        for notice in &notices {
+            self.notify(&snapshot, notice).await;
         }
         written?;
         if let Some(binding) = &snapshot.binding {
             self.tell(key, binding, template.as_ref(), &moves, news.as_ref())
                 .await;
         }
-        Ok(again)
+        let unpropagated = self
+            .report_unpropagated(&snapshot, deferred.as_deref(), now)
+            .await;
+        Ok(again.into_iter().chain(unpropagated).min())
     }
 
     fn work_key(&self, cluster: &str, name: &str) -> Key {

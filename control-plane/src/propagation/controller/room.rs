@@ -117,11 +117,8 @@ impl Controller {
         }
         let template = self.store.get(key);
         let template = template.and_then(|object| decode::<Value>(&object.json).ok());
-        let claimed = template.map(|template| self.policies.claim(&Facts::of(&template), None));
-        let claimed = claimed.unwrap_or_default();
-        claimed
-            .policy()
-            .map_or(0, |claim| self.priority(claim).value())
+        let claim = template.and_then(|template| self.policies.best_match(&Facts::of(&template)));
+        claim.map_or(0, |claim| self.priority(&claim).value())
     }
 }
 

@@ -1,32 +1,38 @@
 //! The Works that follow from a binding: which are made, changed and taken away.
 
-use std::{
-    borrow::Cow,
-    collections::{BTreeMap, BTreeSet},
-};
+use std::{borrow::Cow, collections::BTreeSet};
 
 use evenkeel_shared::{
     binding::{ResourceBinding, TargetCluster},
-    work::Work,
+    names,
 };
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::{Action, Snapshot, Step, find, step};
+use super::{
+    Action, Snapshot, Step, find,
+    removal::{self, Departure},
+    step,
+};
 use crate::{
     failover::{
         scene::Scene,
         shares::{self, Held},
         tasks,
     },
-    propagation::{overrides::OverrideError, prune::prune, work},
+    propagation::{
+        jobs,
+        prune::prune,
+        status::Delivery,
+        template::group_of,
+        work::{self, Slot},
+    },
 };
 
 /// What has to be done about the Works.
 pub(super) struct Works {
     pub steps: Vec<Step>,
-    /// The clusters for which no copy can be made.
-    pub faults: BTreeMap<String, OverrideError>,
+    pub delivery: Delivery,
     /// In how many seconds to look again.
     pub next: Option<i64>,
 }
@@ -53,22 +59,38 @@ pub(super) fn works_of(
     };
     let held = shares::held(&binding.spec, scene, rules, overridden);
     let asked = asked(binding, &held);
-    let targets = work::targets(&binding.spec);
-    let (mut steps, mut faults) = (Vec::new(), BTreeMap::new());
+    let job = jobs::assign(template, binding, &snapshot.works);
+    let (mut targets, mut wanted) = (work::targets(&binding.spec), work::wanted_in(&binding.spec));
+    for clusters in [&mut targets, &mut wanted] {
+        clusters.extend(job.kept.iter().map(String::as_str));
+        clusters.retain(|cluster| !job.idle.contains(*cluster));
+    }
+    let (mut steps, mut faults) = (Vec::new(), snapshot.rejected.clone());
+    let mut outdated = BTreeSet::new();
     for (cluster, standing) in &snapshot.works {
-        if standing.metadata.deletion_timestamp.is_none() && !targets.contains(cluster.as_str()) {
-            let stays = find(snapshot.fleet, cluster).is_some_and(|view| !view.terminating);
-            let action = leave(cluster, standing, stays);
-            steps.push(step(action, "the cluster is no longer chosen"));
+        if !targets.contains(cluster.as_str()) {
+            let departure = match find(snapshot.fleet, cluster) {
+                Some(view) if !view.terminating => Departure::ClusterNotChosen,
+                _ => Departure::Unbound,
+            };
+            steps.extend(removal::remove_work(
+                cluster,
+                standing,
+                departure,
+                Some(binding),
+            ));
         }
     }
-    let wanted = work::wanted_in(&binding.spec);
-    let shares = work::completions(template, &binding.spec, &snapshot.works);
+    let resource = &binding.spec.resource;
+    let usual = names::work_name(&resource.kind, &resource.name, &resource.namespace);
+    let group = group_of(&resource.api_version);
+    let unique = names::unique_name(group, &resource.kind, &resource.namespace, &resource.name);
+    let is_usual_valid = names::is_valid(&usual);
     let waits = tasks::waits_for_purge(&binding.spec, scene, rules);
     // For hundreds of clusters it is the same.
     let mut pruned = template.clone();
     prune(&mut pruned);
-    for cluster in targets {
+    for &cluster in &targets {
         let standing = snapshot.works.get(cluster);
         // What is on its way out stays as it is until it goes; where the old copy goes first, new ones wait.
         if !wanted.contains(cluster) || (waits && standing.is_none()) {
@@ -83,22 +105,34 @@ pub(super) fn works_of(
         {
             continue;
         }
-        let mut work = match work::wanted(
+        let name = match standing {
+            Some(standing) => standing.name(),
+            None if is_usual_valid && !snapshot.work_name_taken.contains(cluster) => &usual,
+            None => &unique,
+        };
+        let slot = Slot {
+            name,
+            completions: job.completions.get(cluster).copied(),
+            standing,
+        };
+        let mut work = match work::render(
             &template["metadata"],
             &pruned,
             &asked,
             view,
             &snapshot.overrides,
-            &shares,
-            standing,
+            slot,
         ) {
             Ok(work) => work,
             Err(error) => {
                 // What is there stays: rather an old copy than a wrong one.
-                faults.insert(cluster.to_owned(), error);
+                faults.insert(cluster.to_owned(), error.to_string());
                 continue;
             }
         };
+        if let Some(standing) = standing {
+            jobs::keep_manifest(&mut work, standing);
+        }
         let since = held.copies.get(cluster).map(|(_, since)| *since);
         shares::note(&mut work, since);
         let cluster = cluster.to_owned();
@@ -108,6 +142,9 @@ pub(super) fn works_of(
                 "the cluster was chosen",
             )),
             Some(standing) if work.spec != standing.spec || work.metadata != standing.metadata => {
+                if work.spec != standing.spec {
+                    outdated.insert(cluster.clone());
+                }
                 steps.push(step(
                     Action::UpdateWork { cluster, work },
                     "the template or a policy changed",
@@ -116,9 +153,17 @@ pub(super) fn works_of(
             Some(_) => {}
         }
     }
+    faults.retain(|cluster, _| targets.contains(cluster.as_str()));
+    outdated.extend(faults.keys().cloned());
+    let delivery = Delivery {
+        targets: targets.into_iter().map(str::to_owned).collect(),
+        outdated,
+        faults,
+        job,
+    };
     Works {
         steps,
-        faults,
+        delivery,
         next: held.next,
     }
 }
@@ -135,20 +180,6 @@ fn asked<'a>(binding: &'a ResourceBinding, held: &Held) -> Cow<'a, ResourceBindi
         }
     }
     Cow::Owned(binding)
-}
-
-/// Takes a copy away that the placement has left. `preserveResourcesOnDeletion` is about the end of the template: after a
-/// move the copy would run on beside those that took its place, and keep the workload out when it comes back. `stays`:
-/// whether the cluster does; to one that leaves the fleet its copies are left.
-fn leave(cluster: &str, standing: &Work, stays: bool) -> Action {
-    let cluster = cluster.to_owned();
-    if !(stays && standing.spec.preserve_resources_on_deletion) {
-        return Action::DeleteWork { cluster };
-    }
-    let mut work = standing.clone();
-    work.status = None;
-    work.spec.preserve_resources_on_deletion = false;
-    Action::UpdateWork { cluster, work }
 }
 
 /// The clusters whose Works are about to be written.

@@ -1,6 +1,8 @@
-//! One template, from its policy to its copies: what has to be written next. [`copies`]: its Works.
+//! Plans the next writes for one template: [`choice`] for its binding, [`copies`] for its Works, [`removal`] for their end.
 
+mod choice;
 mod copies;
+mod removal;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,37 +10,35 @@ use std::{
 };
 
 use evenkeel_placement::{
-    decision::{self, Decision, Tally, reason},
-    fleet::ClusterView,
-    occupancy::Others,
-    spread::defaults::Defaults,
+    decision::Decision, fleet::ClusterView, occupancy::Others, spread::defaults::Defaults,
 };
 use evenkeel_shared::{
-    binding::{
-        AggregatedStatusItem, BindingPriority, BindingSnapshot, ResourceBinding,
-        ResourceBindingStatus,
-    },
-    condition, stamps,
+    binding::{AggregatedStatusItem, BindingSnapshot, ResourceBinding, ResourceBindingStatus},
+    condition, job, stamps,
     work::Work,
 };
 use jiff::Timestamp;
 use serde_json::Value;
 
-use self::copies::{Works, unwritten, works_of};
+use self::{
+    choice::wanted,
+    copies::{Works, unwritten, works_of},
+};
 use super::{
     aggregate::aggregate,
-    binding::{self, Claim, finalizer},
-    news::{self, News},
+    binding::{self, Claim, Inherited},
+    jobs,
+    news::{self, News, Notice},
     overrides,
-    question::Question,
+    skipped::SkippedNamespaces,
     status,
-    template::{Facts, is_kept_here},
+    template::Facts,
 };
 use crate::failover::{
-    Situation, due,
+    Situation,
     moves::{self, Move, Moved},
-    rebalance::{self, Memory},
-    scene::{Returned, Scene},
+    rebalance,
+    scene::Returned,
     tasks,
 };
 
@@ -53,6 +53,18 @@ pub struct Snapshot<'a> {
     pub unread: Option<String>,
     /// The bindings that need it where they are.
     pub required_by: Vec<BindingSnapshot>,
+    /// What it inherits from them.
+    pub inherited: Inherited,
+    /// The clusters of the workloads that needed it and have been deleted.
+    pub dependents_deleted_in: BTreeSet<String>,
+    /// The namespaces that are not propagated.
+    pub skipped: SkippedNamespaces,
+    /// The name of a new binding; `None`: Karmada's.
+    pub binding_name: Option<String>,
+    /// The clusters in which a Work of another template has Karmada's name for this one's.
+    pub work_name_taken: BTreeSet<String>,
+    /// Why the control plane rejected the last write of a Work, by cluster.
+    pub rejected: BTreeMap<String, String>,
     /// The binding of that name.
     pub binding: Option<ResourceBinding>,
     /// The binding's Works, by cluster.
@@ -111,6 +123,10 @@ pub struct Plan {
     pub outcome: Option<&'static str>,
     /// What people are to be told of the decision.
     pub news: Option<News>,
+    /// Events about new problems in the clusters.
+    pub notices: Vec<Notice>,
+    /// The template is a Job whose `ttlSecondsAfterFinished` has ended, and is to be deleted.
+    pub expired: bool,
     /// In how many seconds to look again, whatever happens until then.
     pub next: Option<i64>,
     /// How many evictions begin with it.
@@ -202,7 +218,9 @@ impl<'a> Draft<'a> {
         let template = snapshot
             .template
             .map(|object| (object, Facts::of(object)))
-            .filter(|(_, facts)| !facts.terminating && !is_kept_here(&facts.namespace));
+            .filter(|(_, facts)| {
+                !facts.terminating && !snapshot.skipped.contains(&facts.namespace)
+            });
         let mut draft = Self {
             template,
             ahead: None,
@@ -225,7 +243,8 @@ impl<'a> Draft<'a> {
     fn is_open(&self, snapshot: &Snapshot<'_>) -> bool {
         self.facts().is_some_and(|facts| {
             snapshot.binding.as_ref().is_none_or(|standing| {
-                standing.metadata.deletion_timestamp.is_none() && binding::belongs(standing, facts)
+                standing.metadata.deletion_timestamp.is_none()
+                    && !binding::has_former_owner(standing, facts)
             })
         })
     }
@@ -249,23 +268,25 @@ impl<'a> Draft<'a> {
                     let reason = "a policy claims the template, or something needs it";
                     Plan::of([step(Action::CreateBinding(binding), reason)])
                 }
-                None => Plan::of(remove(snapshot, "its binding is gone")),
+                None => Plan::of(removal::remove_works(snapshot)),
             };
         };
         if standing.metadata.deletion_timestamp.is_some() {
-            return Plan::of(terminating(snapshot, standing));
+            return Plan::of(removal::terminating(snapshot, standing));
         }
         let Some((object, facts)) = self.template else {
             return Plan::of([step(Action::DeleteBinding, "the template is gone")]);
         };
-        if !binding::belongs(standing, &facts) {
-            // A template of another group holds the name; the first one keeps it.
-            return Plan::default();
+        if binding::has_former_owner(standing, &facts) {
+            return Plan::of([step(Action::DeleteBinding, "the template was recreated")]);
         }
         let Some(chosen) = chosen else {
-            let reason = "no policy claims the template, and nothing needs it";
-            return Plan::of([step(Action::DeleteBinding, reason)]);
+            return removal::unneeded(standing, self.now);
         };
+        let released = removal::release_with_dependents(snapshot, &chosen.binding);
+        if !released.is_empty() {
+            return Plan::of(released);
+        }
         if chosen.binding.metadata != standing.metadata || chosen.binding.spec != standing.spec {
             return rebound(chosen);
         }
@@ -282,6 +303,8 @@ fn decided(moved: Moved) -> (Plan, Decision) {
         moves: moved.moves,
         outcome: Some(moved.decision.reason),
         news: None,
+        notices: Vec::new(),
+        expired: false,
         next: moved.next,
         begun: moved.begun,
         gated: moved.gated,
@@ -313,22 +336,39 @@ fn settled(
     let (mut plan, decision) = decided(moved);
     let Works {
         mut steps,
-        faults,
+        delivery,
         next,
     } = works;
-    plan.next = plan.next.into_iter().chain(next).min();
-    let items = status::aggregated(
+    let ttl = jobs::time_to_live(object, now);
+    if ttl.is_some_and(|left| left <= 0) {
+        return Plan {
+            expired: true,
+            ..Plan::default()
+        };
+    }
+    plan.next = plan.next.into_iter().chain(next).chain(ttl).min();
+    let items = status::reports(
         snapshot
             .works
             .iter()
             .map(|(cluster, work)| (cluster.as_str(), work)),
+        &delivery.outdated,
         |name| find(snapshot.fleet, name),
     );
     // The template's status is that of its placement: what is on its way out does not count twice.
     let leaving = tasks::keeping(&standing.spec).collect::<Vec<_>>();
-    let counted = |item: &AggregatedStatusItem| !leaving.contains(&item.cluster_name.as_str());
+    let counted = |item: &AggregatedStatusItem| {
+        let cluster = &item.cluster_name;
+        delivery.job.kept.contains(cluster)
+            || (delivery.targets.contains(cluster) && !leaving.contains(&cluster.as_str()))
+    };
     let staying = items.iter().filter(|item| counted(item)).cloned();
-    let staying = staying.collect::<Vec<_>>();
+    let mut staying = staying.collect::<Vec<_>>();
+    if job::is_job(object) {
+        let has_work = |cluster: &String| items.iter().any(|item| item.cluster_name == *cluster);
+        let is_undelivered = delivery.job.unassigned > 0 || !delivery.targets.iter().all(has_work);
+        jobs::complete_reports(&mut staying, standing, is_undelivered);
+    }
     if let Some(status) = aggregate(object, &status::countable(&staying, &standing.spec), now) {
         let mut object = object.clone();
         object["status"] = status;
@@ -338,7 +378,11 @@ fn settled(
         ));
     }
     let before = standing.status.as_ref();
-    let status = status::wanted(standing, &decision, items, &faults, now);
+    let problems = status::Problems::of(&snapshot.works, &delivery, |name| {
+        find(snapshot.fleet, name)
+    });
+    let status = status::render(standing, &decision, items, &delivery, &problems, now);
+    plan.notices = news::notices(before, &status, &problems);
     // One that stays where it should not is told of when the reason changes, and not with every look.
     let said = |status: Option<&ResourceBindingStatus>| {
         let scheduled = condition::find(&status?.conditions, stamps::SCHEDULED)?;
@@ -382,130 +426,6 @@ fn ahead(
     waits.then(|| works_of(snapshot, template, standing, now))
 }
 
-/// The binding as it is to be; `None`: there is to be none. `behind`: clusters whose Works are not as it is yet.
-fn wanted(
-    snapshot: &Snapshot<'_>,
-    facts: &Facts,
-    standing: Option<&ResourceBinding>,
-    behind: &BTreeSet<String>,
-    now: Timestamp,
-) -> Option<(ResourceBinding, Moved)> {
-    let scene = Scene {
-        works: &snapshot.works,
-        fleet: snapshot.fleet,
-        returned: &snapshot.returned,
-        behind,
-        generation: facts.generation,
-        now,
-    };
-    let is_kept = |binding: &&ResourceBinding| {
-        binding::is_made_for(binding, facts)
-            && (snapshot.unread.is_some() || binding::is_placed(binding))
-    };
-    let (mut binding, moved) = match (&snapshot.claim, standing.filter(is_kept)) {
-        (Some(claim), _) => placed(snapshot, facts, claim, standing, scene),
-        (None, Some(standing)) => kept(snapshot, facts, standing, scene),
-        (None, None) if snapshot.required_by.is_empty() => return None,
-        (None, None) => (
-            binding::attached(facts, standing),
-            Moved::still(Decision {
-                clusters: Vec::new(),
-                scheduled: true,
-                reason: reason::SUCCESS,
-                message: "It goes where the workloads that mention it go.".to_owned(),
-                affinity_name: String::new(),
-                tally: Tally::default(),
-                account: None,
-            }),
-        ),
-    };
-    binding::chosen_by(&mut binding, &moved.decision.affinity_name);
-    binding.spec.required_by.clone_from(&snapshot.required_by);
-    Some((binding, moved))
-}
-
-/// As the policy wants it that claims the template.
-fn placed(
-    snapshot: &Snapshot<'_>,
-    facts: &Facts,
-    claim: &Claim,
-    standing: Option<&ResourceBinding>,
-    scene: Scene<'_>,
-) -> (ResourceBinding, Moved) {
-    let mut binding = binding::wanted(facts, claim, standing);
-    match &snapshot.priority {
-        Priority::Unset => binding.spec.schedule_priority = None,
-        &Priority::Of(priority) => {
-            binding.spec.schedule_priority = Some(BindingPriority { priority });
-        }
-        Priority::NoClass(_) => {}
-    }
-    let rules = snapshot.failover.rules;
-    let question = Question::new(snapshot, facts);
-    let place = |binding: &ResourceBinding| {
-        let fleet = due::lasting(&binding.spec, snapshot.fleet, rules, scene.now);
-        question.decide(binding, &fleet)
-    };
-    let before = standing.map(|standing| &standing.spec.placement);
-    let asked_anew = before != Some(&binding.spec.placement);
-    let failover = snapshot.failover;
-    let memory = Memory::read(&binding);
-    memory.set_aside(&mut binding);
-    let moved = moves::decide(&mut binding, scene, failover, place);
-    let balance = |binding: &ResourceBinding, few: u64| {
-        let fleet = due::lasting(&binding.spec, snapshot.fleet, rules, scene.now);
-        question.balance(binding, &fleet, few)
-    };
-    let moved = rebalance::decide(
-        &mut binding,
-        memory,
-        moved,
-        asked_anew,
-        scene,
-        failover,
-        balance,
-    );
-    binding.spec.clusters.clone_from(&moved.decision.clusters);
-    (binding, moved)
-}
-
-/// The reason of the Scheduled condition while the policy that claims the template cannot be read.
-const UNREADABLE_POLICY: &str = "PolicyUnreadable";
-
-/// Where nobody decides: the policy is gone, names the template no more, or cannot be read. The workload stays where it is,
-/// with the replicas that it has there, until the template goes or a policy claims it.
-fn kept(
-    snapshot: &Snapshot<'_>,
-    facts: &Facts,
-    standing: &ResourceBinding,
-    scene: Scene<'_>,
-) -> (ResourceBinding, Moved) {
-    let mut binding = binding::kept(facts, standing, snapshot.unread.is_some());
-    rebalance::call_off(&mut binding);
-    let (reason, message) = match &snapshot.unread {
-        Some(policy) => (
-            UNREADABLE_POLICY,
-            format!("the policy {policy} cannot be read; it stays where it is"),
-        ),
-        None => (
-            reason::SUCCESS,
-            "No policy claims it any more: it stays where it is.".to_owned(),
-        ),
-    };
-    let decision = Decision {
-        clusters: decision::standing(&binding.spec, snapshot.fleet),
-        scheduled: snapshot.unread.is_none(),
-        reason,
-        message,
-        affinity_name: binding::affinity_in_use(standing).to_owned(),
-        tally: Tally::default(),
-        account: None,
-    };
-    let moved = moves::finish(&mut binding, decision, scene, snapshot.failover.rules);
-    binding.spec.clusters.clone_from(&moved.decision.clusters);
-    (binding, moved)
-}
-
 /// The decision as it would be made now of a binding that is there, with the binding as it would be then.
 pub fn explained(snapshot: &Snapshot<'_>, now: Timestamp) -> Option<(ResourceBinding, Decision)> {
     let (template, standing) = (snapshot.template?, snapshot.binding.as_ref()?);
@@ -516,38 +436,6 @@ pub fn explained(snapshot: &Snapshot<'_>, now: Timestamp) -> Option<(ResourceBin
         .unwrap_or_default();
     let (binding, moved) = wanted(snapshot, &facts, Some(standing), &behind, now)?;
     Some((binding, moved.decision))
-}
-
-/// A binding that is being deleted stays until its Works are gone: each of them goes when its agent has removed the
-/// copy.
-fn terminating(snapshot: &Snapshot<'_>, standing: &ResourceBinding) -> Vec<Step> {
-    if !snapshot.works.is_empty() {
-        return remove(snapshot, "its binding is being deleted").collect();
-    }
-    let finalizer = finalizer(standing.namespace());
-    let mut binding = standing.clone();
-    let finalizers = binding.metadata.finalizers.get_or_insert_default();
-    let before = finalizers.len();
-    finalizers.retain(|name| name != finalizer);
-    if finalizers.len() == before {
-        return Vec::new();
-    }
-    vec![step(Action::UpdateBinding(binding), "its Works are gone")]
-}
-
-fn remove<'a>(snapshot: &'a Snapshot<'_>, reason: &'static str) -> impl Iterator<Item = Step> + 'a {
-    snapshot
-        .works
-        .iter()
-        .filter(|(_, work)| work.metadata.deletion_timestamp.is_none())
-        .map(move |(cluster, _)| {
-            step(
-                Action::DeleteWork {
-                    cluster: cluster.clone(),
-                },
-                reason,
-            )
-        })
 }
 
 fn step(action: Action, reason: &'static str) -> Step {

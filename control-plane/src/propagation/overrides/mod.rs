@@ -34,7 +34,7 @@ use self::{
     image::ImageError,
     patch::{Operation, PatchError},
 };
-use super::{binding::full_name, known::Known};
+use super::{binding::full_name, known::Known, template::group_of};
 
 /// A policy of either kind.
 #[derive(Clone, Debug, PartialEq)]
@@ -123,6 +123,8 @@ pub enum Fault {
     Misshapen(String),
     #[error("it could add more than {MAX_WEIGHT} bytes to the containers")]
     TooLarge,
+    #[error("it changes the object's {0}, which only a ClusterOverridePolicy may do")]
+    Identity(&'static str),
 }
 
 /// What was applied: policy and overriders, once for each rule.
@@ -198,7 +200,14 @@ pub fn apply<'a>(
             room = room
                 .checked_sub(growth(object, overriders))
                 .ok_or_else(|| failed(Fault::TooLarge))?;
+            let before = identity(object);
             override_one(object, overriders).map_err(failed)?;
+            let mut fields = before.into_iter().zip(identity(object));
+            if !policy.namespace.is_empty()
+                && let Some(((field, _), _)) = fields.find(|(before, after)| before != after)
+            {
+                return Err(failed(Fault::Identity(field)));
+            }
             let of_level = if policy.namespace.is_empty() {
                 &mut applied.cluster_wide
             } else {
@@ -208,6 +217,18 @@ pub fn apply<'a>(
         }
     }
     Ok(applied)
+}
+
+/// Returns the fields that say which object of a member a manifest writes to. The author of a namespaced policy has rights in
+/// one namespace, and the agent has them in all.
+fn identity(object: &Value) -> [(&'static str, Value); 4] {
+    let group = object["apiVersion"].as_str().map(group_of);
+    [
+        ("API group", json!(group)),
+        ("kind", object["kind"].clone()),
+        ("namespace", object["metadata"]["namespace"].clone()),
+        ("name", object["metadata"]["name"].clone()),
+    ]
 }
 
 /// What those overriders add at most that are written once and apply to any number of containers.
@@ -376,14 +397,24 @@ pub const NOTES: [&str; 2] = [
     "policy.karmada.io/applied-overrides",
 ];
 
-/// The annotations of a Work that say what was applied.
+/// The annotations of a Work that say what was applied. Long ones name the policies only, because all annotations of an object
+/// share 256 KiB.
 pub fn notes(applied: &Applied) -> BTreeMap<String, String> {
+    const LONGEST: usize = 64 << 10;
     let text = |items: &[(String, Overriders)]| {
-        let items: Vec<Value> = items
+        let whole = items.iter();
+        let whole =
+            whole.map(|(name, overriders)| json!({"policyName": name, "overriders": overriders}));
+        let whole = json!({"appliedItems": whole.collect::<Vec<_>>()}).to_string();
+        if whole.len() <= LONGEST {
+            return whole;
+        }
+        let mut names: Vec<_> = items
             .iter()
-            .map(|(name, overriders)| json!({"policyName": name, "overriders": overriders}))
+            .map(|(name, _)| json!({"policyName": name}))
             .collect();
-        json!({"appliedItems": items}).to_string()
+        names.dedup();
+        json!({"appliedItems": names}).to_string()
     };
     NOTES
         .into_iter()

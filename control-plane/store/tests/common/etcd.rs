@@ -18,13 +18,10 @@ use evenkeel_store::{
 };
 use parking_lot::{Condvar, Mutex};
 
-/// Where etcd serves that all tests of this process share; `None` when there is no etcd on this machine.
-pub fn shared() -> Option<SocketAddr> {
-    static SHARED: OnceLock<Option<Etcd>> = OnceLock::new();
-    SHARED
-        .get_or_init(Etcd::start)
-        .as_ref()
-        .map(|etcd| etcd.address)
+/// Where etcd serves that all tests of this process share.
+pub fn shared() -> SocketAddr {
+    static SHARED: OnceLock<Etcd> = OnceLock::new();
+    SHARED.get_or_init(Etcd::start).address
 }
 
 /// An etcd of one member. It ends with this process, or before.
@@ -34,12 +31,12 @@ pub struct Etcd {
 }
 
 impl Etcd {
-    pub fn start() -> Option<Self> {
+    pub fn start() -> Self {
         Self::start_with("http", &[])
     }
 
     /// One that speaks `http` or `https`, with further flags.
-    pub fn start_with(scheme: &str, flags: &[&str]) -> Option<Self> {
+    pub fn start_with(scheme: &str, flags: &[&str]) -> Self {
         if Command::new("etcd")
             .arg("--version")
             .stdout(Stdio::null())
@@ -47,10 +44,8 @@ impl Etcd {
             .status()
             .is_err()
         {
-            eprintln!(
-                "!!! no etcd here (apt-get install etcd-server): tests of that engine are SKIPPED"
-            );
-            return None;
+            // tests/run.sh counts a test that panics with this message as skipped.
+            panic!("SKIPPED: missing program: etcd");
         }
         // Nothing here is to outlive the machine: memory is faster than a disk.
         let shm = std::path::Path::new("/dev/shm");
@@ -96,7 +91,7 @@ impl Etcd {
             .stderr(Stdio::null())
             .spawn()
             .expect("a shell");
-        Some(Self { address, guard })
+        Self { address, guard }
     }
 
     /// Runs etcdctl against it.

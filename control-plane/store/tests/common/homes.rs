@@ -20,10 +20,14 @@ impl Home {
         Self::Embedded(tempfile::tempdir().expect("a directory"))
     }
 
-    /// `None` when there is no etcd on this machine.
+    /// `None` in a build without that engine.
     #[cfg(feature = "etcd")]
+    #[expect(
+        clippy::unnecessary_wraps,
+        reason = "a build without the engine has none"
+    )]
     pub fn etcd() -> Option<Self> {
-        let proxy = super::etcd::Proxy::before(super::etcd::shared()?);
+        let proxy = super::etcd::Proxy::before(super::etcd::shared());
         Some(Self::Etcd {
             options: Box::new(super::etcd::options_for(proxy.address)),
             proxy,

@@ -44,23 +44,22 @@ pub struct Spent {
 }
 
 impl Ground {
-    /// `None`, and loudly so, where there cannot be several.
-    pub async fn start(several: bool) -> Option<Self> {
+    pub async fn start(several: bool) -> Self {
         if !several {
             let one = ControlPlane::start_with(Timings::DEFAULT, &[]).await;
-            return Some(Self {
+            return Self {
                 replicas: vec![one],
                 etcd: None,
                 silenced: 0.0,
-            });
+            };
         }
-        let ensemble = Ensemble::start(Timings::DEFAULT).await?;
+        let ensemble = Ensemble::start(Timings::DEFAULT).await;
         ensemble.leader(PATIENCE).await;
-        Some(Self {
+        Self {
             replicas: ensemble.replicas,
             etcd: Some(ensemble.etcd),
             silenced: 0.0,
-        })
+        }
     }
 
     async fn writes(&self) -> f64 {

@@ -108,7 +108,7 @@ fn affordable(flags: &Flags) -> usize {
 
 async fn run(flags: &Flags) -> Option<Report> {
     let agents = affordable(flags);
-    let mut ground = Ground::start(flags.replicas).await?;
+    let mut ground = Ground::start(flags.replicas).await;
     let start = Instant::now();
     let mut generator = Generator::start(&Plan {
         servers: ground

@@ -63,17 +63,14 @@ async fn main() -> ExitCode {
     let clocks = Folder::new();
     let mut etcd = scene::ETCD.to_vec();
     if scenes.contains(&Scene::LeadersPaused) {
-        etcd.extend(terms::talkative().into_iter().flatten());
+        etcd.extend(terms::talkative());
     }
-    let started = Ensemble::start_with(Timings::DEFAULT, &etcd, |at| {
+    let mut ensemble = Ensemble::start_with(Timings::DEFAULT, &etcd, |at| {
         let clock = scenes.contains(&Scene::ClockStep);
-        let clock = clock.then(|| scene::clock(clocks.path(), at)).flatten();
+        let clock = clock.then(|| scene::clock(clocks.path(), at));
         clock.map_or_else(Vec::new, |dial| dial.variables())
     })
     .await;
-    let Some(mut ensemble) = started else {
-        return ExitCode::FAILURE;
-    };
     ensemble.leader(SETTLES).await;
     let _fleet = join(&ensemble, flags.agents).await;
     println!(

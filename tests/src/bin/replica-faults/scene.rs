@@ -182,13 +182,11 @@ fn slow_down(ensemble: &mut Ensemble, folder: &Path, which: &[usize]) -> Broken 
     Broken::Slow(which.iter().map(start).collect())
 }
 
-/// The wall clock of a replica, where it can be set.
-pub fn clock(folder: &Path, at: usize) -> Option<Dial> {
+/// The wall clock of a replica.
+pub fn clock(folder: &Path, at: usize) -> Dial {
     Dial::new(folder.join(format!("clock-{at}")))
 }
 
 fn set_clock(folder: &Path, at: usize, offset: &str) {
-    if let Some(dial) = clock(folder, at) {
-        dial.set(offset);
-    }
+    clock(folder, at).set(offset);
 }

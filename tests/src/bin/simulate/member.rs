@@ -1,9 +1,13 @@
-//! A simulated member cluster.
+//! A member cluster: simulated, or a real Kubernetes control plane with a fake kubelet.
 
 use std::{net::SocketAddr, path::PathBuf};
 
 use clap::Args;
-use evenkeel_tests::member::{Member, MemberOptions, population::Population};
+use evenkeel_tests::{
+    harness::rbac,
+    member::{Member, MemberOptions, population::Population},
+    real::Kubernetes,
+};
 
 /// A simulated Kubernetes cluster: its API server is real, its nodes are not.
 ///
@@ -22,6 +26,12 @@ pub struct Flags {
     /// Where to write the kubeconfig.
     #[arg(long, value_name = "FILE")]
     kubeconfig: PathBuf,
+    /// Where to write a kubeconfig with the rights of deploy/agent.yaml.
+    #[arg(long, value_name = "FILE")]
+    agent_kubeconfig: Option<PathBuf>,
+    /// Run etcd, kube-apiserver, kube-controller-manager and kube-scheduler from PATH, with a fake kubelet.
+    #[arg(long, conflicts_with_all = ["bind", "control", "pods"])]
+    real: bool,
     /// Where to serve the switches, over plain HTTP.
     #[arg(long, value_name = "ADDRESS")]
     control: Option<SocketAddr>,
@@ -44,31 +54,55 @@ pub struct Flags {
     pods: usize,
 }
 
-pub async fn run(flags: Flags) -> Result<(), Box<dyn std::error::Error>> {
+type Error = Box<dyn std::error::Error>;
+
+pub async fn run(flags: Flags) -> Result<(), Error> {
+    let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
+    // A signal during the start ends the programs that were started, too.
+    tokio::select! {
+        served = serve(&flags) => served,
+        interrupted = tokio::signal::ctrl_c() => Ok(interrupted?),
+        _ = terminate.recv() => Ok(()),
+    }
+}
+
+/// Serves until the future is dropped.
+async fn serve(flags: &Flags) -> Result<(), Error> {
     let population = Population {
         nodes: flags.nodes,
-        regions: flags.regions,
+        regions: flags.regions.clone(),
         zones_per_region: flags.zones.into(),
         pods: flags.pods,
     };
+    if flags.real {
+        let cluster = Kubernetes::start(&flags.name, &population).await;
+        publish(flags, &std::fs::read_to_string(&cluster.kubeconfig)?).await?;
+        println!("{} serves as a real Kubernetes control plane", flags.name);
+        return std::future::pending().await;
+    }
     let member = Member::start(MemberOptions {
-        name: flags.name,
+        name: flags.name.clone(),
         bind: flags.bind,
         control: flags.control,
         population,
     })
     .await?;
-    std::fs::write(&flags.kubeconfig, member.kubeconfig())
-        .map_err(|error| format!("{}: {error}", flags.kubeconfig.display()))?;
+    publish(flags, &member.kubeconfig()).await?;
     println!("{} serves https://{}", member.name, member.address);
     if let Some(control) = member.control {
         println!("{}'s switches are at http://{control}/", member.name);
     }
-    let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
-    tokio::select! {
-        interrupted = tokio::signal::ctrl_c() => interrupted?,
-        _ = terminate.recv() => {}
+    std::future::pending().await
+}
+
+/// Writes the kubeconfigs.
+async fn publish(flags: &Flags, admin: &str) -> Result<(), Error> {
+    let write = |path: &PathBuf, text: &str| {
+        std::fs::write(path, text).map_err(|error| format!("{}: {error}", path.display()))
+    };
+    write(&flags.kubeconfig, admin)?;
+    if let Some(path) = &flags.agent_kubeconfig {
+        write(path, &rbac::install(&flags.kubeconfig).await.kubeconfig)?;
     }
-    member.stop().await;
     Ok(())
 }

@@ -23,7 +23,7 @@ use kube::{
 use serde_json::{Value, json};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::ARRIVES;
+use crate::e2e::ARRIVES;
 
 /// A server with a namespace of the test's own.
 struct Place {
@@ -58,7 +58,7 @@ impl Place {
             .unwrap_or_else(|error| error.to_string())
             .contains("RequestWatchProgress is disabled");
         if refused {
-            eprintln!("SKIPPED: lists by watches, which the server's etcd is too old for");
+            eprintln!("this server's etcd is too old for lists by watches, so they are left out");
         }
         !refused
     }

@@ -1,5 +1,5 @@
 //! Clients that others made, which `tests/run.sh clients` installs below the target directory. Where one is not there,
-//! its test says so and is skipped.
+//! its test is skipped.
 
 mod helm;
 mod kube_rs;
@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use evenkeel_tests::harness::{Kubectl, Server};
+use evenkeel_tests::harness::Server;
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     process::Command,
@@ -25,16 +25,15 @@ fn sources() -> PathBuf {
 }
 
 /// A file that the stage `clients` installed: `target/clients/PATH`.
-fn installed(path: &str) -> Option<PathBuf> {
-    let own = std::env::current_exe().ok()?;
-    let found = own
+fn installed(path: &str) -> PathBuf {
+    let own = std::env::current_exe().expect("the test's own path");
+    let mut candidates = own
         .ancestors()
-        .map(|folder| folder.join("clients").join(path))
-        .find(|found| found.exists());
-    if found.is_none() {
-        eprintln!("SKIPPED: {path} is not below the target directory: ./tests/run.sh clients");
-    }
-    found
+        .map(|folder| folder.join("clients").join(path));
+    let found = candidates.find(|found| found.exists());
+    found.unwrap_or_else(|| {
+        evenkeel_tests::harness::skip::missing(&format!("{path} (./tests/run.sh clients)"))
+    })
 }
 
 /// Runs a client's program against a server. When it prints `restart` the control plane is killed and started again,
@@ -88,18 +87,14 @@ async fn run(mut server: Server, command: &mut Command) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_python_client_works() {
-    let Some(python) = installed("python/bin/python").filter(|_| Kubectl::is_there()) else {
-        return;
-    };
+    let python = installed("python/bin/python");
     let script = sources().join("python/check.py");
     Box::pin(run(Server::start().await, Command::new(python).arg(script))).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_javascript_client_works_and_its_informer_survives_a_restart() {
-    let Some(modules) = installed("javascript/node_modules").filter(|_| Kubectl::is_there()) else {
-        return;
-    };
+    let modules = installed("javascript/node_modules");
     // Modules are looked for beside the program.
     let server = Server::start().await;
     let script = server.folder().path().join("check.mjs");
@@ -111,9 +106,7 @@ async fn the_javascript_client_works_and_its_informer_survives_a_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn helm_installs_upgrades_and_rolls_back() {
-    let Some(helm) = installed("helm/helm").filter(|_| Kubectl::is_there()) else {
-        return;
-    };
+    let helm = installed("helm/helm");
     let path = std::env::var_os("PATH").unwrap_or_default();
     let folders = helm
         .parent()

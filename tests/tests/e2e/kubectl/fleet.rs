@@ -1,9 +1,9 @@
 //! What a new user sees of a control plane and of its clusters.
 
-use evenkeel_tests::harness::{Agent, ControlPlane, Kubectl, Target, eventually};
+use evenkeel_tests::harness::{Agent, ControlPlane, Target, eventually};
 use tokio::io::{AsyncBufReadExt, BufReader};
 
-use crate::{ARRIVES, JOINS};
+use crate::e2e::{ARRIVES, JOINS};
 
 /// The cells of a table, by line.
 fn cells(table: &str) -> Vec<Vec<&str>> {
@@ -15,9 +15,6 @@ fn cells(table: &str) -> Vec<Vec<&str>> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_control_plane_answers_at_once() {
-    if !Kubectl::is_there() {
-        return;
-    }
     let control_plane = ControlPlane::start().await;
     let kubectl = control_plane.kubectl();
     let printed = kubectl.run(&["get", "clusters"]).await;
@@ -52,9 +49,6 @@ async fn an_empty_control_plane_answers_at_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn resources_are_listed_with_their_short_names() {
-    if !Kubectl::is_there() {
-        return;
-    }
     let control_plane = ControlPlane::start().await;
     let kubectl = control_plane.kubectl();
     let table = kubectl.ok(&["api-resources", "--no-headers"]).await;
@@ -110,9 +104,6 @@ async fn resources_are_listed_with_their_short_names() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clusters_are_shown_described_labelled_watched_and_deleted() {
-    if !Kubectl::is_there() {
-        return;
-    }
     let control_plane = ControlPlane::start().await;
     let member = Target::start("alpha").await;
     let _agent = Agent::join(&control_plane, &member);

@@ -10,13 +10,12 @@ mod get;
 mod rights;
 mod server;
 
-use evenkeel_tests::harness::{Case, Kubectl, Server};
+use evenkeel_tests::harness::{Case, Server};
 
 /// Runs a table against a server of its own.
 async fn tell(cases: &[Case]) {
-    if Kubectl::is_there() {
-        Server::start().await.tell(cases).await;
-    }
+    evenkeel_tests::harness::skip::require_program("kubectl");
+    Server::start().await.tell(cases).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

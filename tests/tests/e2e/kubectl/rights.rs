@@ -2,16 +2,13 @@
 
 use evenkeel_tests::{
     authority::Validity,
-    harness::{ControlPlane, Kubectl, eventually},
+    harness::{ControlPlane, eventually},
 };
 
-use crate::ARRIVES;
+use crate::e2e::ARRIVES;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rights_are_asked_for_and_answered() {
-    if !Kubectl::is_there() {
-        return;
-    }
     let control_plane = ControlPlane::start().await;
     let kubectl = control_plane.kubectl();
     assert_eq!(

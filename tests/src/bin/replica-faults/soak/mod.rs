@@ -48,10 +48,7 @@ type Members = Vec<(Target, Agent)>;
 /// `agents` have members, and `fleet` others have none. `false`: a bar is missed.
 pub async fn run(lasts: Duration, agents: usize, fleet: usize) -> bool {
     let etcd = ["--pre-vote"];
-    let Some(mut ensemble) = Ensemble::start_with(Timings::DEFAULT, &etcd, |_| Vec::new()).await
-    else {
-        return false;
-    };
+    let mut ensemble = Ensemble::start_with(Timings::DEFAULT, &etcd, |_| Vec::new()).await;
     ensemble.leader(SETTLES).await;
     let alone = files(&mut ensemble);
     let mut members = join(&ensemble, agents).await;

@@ -1,8 +1,6 @@
 //! Properties of the spread engine.
 
 mod absurd;
-#[path = "../cases.rs"]
-mod cases;
 mod down;
 mod explanation;
 mod instances;

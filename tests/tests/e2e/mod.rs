@@ -9,6 +9,7 @@ mod company;
 mod conformance;
 mod crash;
 mod definitions;
+mod delivery;
 mod deploy;
 mod explanation;
 mod failover;

@@ -3,7 +3,7 @@
 //! leaf, or listed as a conflict; and no leaf with d = b was ever in a request. The same edits go through a model of
 //! Rancher's rule, which works on whole top-level fields and has no base.
 //!
-//! `EVENKEEL_SCHEDULES=1000000 cargo test --release -p evenkeel-hosted --test model -- --nocapture` runs many, and
+//! `EVENKEEL_SCHEDULES=1000000 cargo test --release -p evenkeel-hosted --test integration model:: -- --nocapture` runs many, and
 //! `EVENKEEL_SEED=7` that one alone.
 
 mod cloud;

@@ -1,0 +1,161 @@
+//! Finds out why the pods of a workload do not run, in the member's own words.
+//!
+//! A quota or an admission rule that rejects pods shows in the workload's `ReplicaFailure` condition or in its `FailedCreate`
+//! events. An unschedulable pod, an image that cannot be pulled and a crashing container show in the pods. The agent asks only
+//! while a workload is not healthy, so a healthy member pays nothing.
+
+use evenkeel_shared::{job::final_condition, work::Health};
+use serde_json::Value;
+
+use super::{job, manifest::ObjectKey, member, reconcile::Placed};
+use crate::{
+    call::{Caller, Failure},
+    follow::escape,
+};
+
+/// The number of pods that are read in each phase.
+const SAMPLE: usize = 20;
+/// A container passes through these states on its way to running.
+const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
+
+/// The cause of pods that do not run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cause {
+    pub reason: String,
+    pub message: String,
+}
+
+impl Cause {
+    /// Reads `reason` and `message` of a condition, an event or a container state.
+    fn of(report: &Value, subject: &str) -> Self {
+        let reason = report["reason"].as_str().unwrap_or("Unknown");
+        let message = report["message"].as_str().unwrap_or_default();
+        Self {
+            reason: reason.to_owned(),
+            message: format!("{subject}{reason}: {message}"),
+        }
+    }
+}
+
+/// Returns whether an object has pods that may not be running.
+pub fn is_suspect(key: &ObjectKey, placed: &Placed) -> bool {
+    if job::is_job(key) {
+        let status = placed.status.as_ref().unwrap_or(&Value::Null);
+        return final_condition(status).is_none() && !job::is_suspended(status);
+    }
+    let has_pods = matches!(
+        (key.api_version.as_str(), key.kind.as_str()),
+        (
+            "apps/v1",
+            "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet"
+        ) | ("v1", "Pod" | "ReplicationController")
+    );
+    has_pods && placed.health != Health::Healthy
+}
+
+/// Asks the member why the pods of an object do not run. Returns `None` if the member names no cause.
+pub async fn diagnose(
+    member: &Caller,
+    key: &ObjectKey,
+    placed: &Placed,
+) -> Result<Option<Cause>, Failure> {
+    let Some(live) = member::read(member, &placed.served, key).await? else {
+        return Ok(None);
+    };
+    if key.kind == "Pod" {
+        return Ok(of_pod(&live));
+    }
+    if let Some(failure) = condition(&live, "ReplicaFailure", "True") {
+        return Ok(Some(Cause::of(failure, "")));
+    }
+    let namespace = format!("/api/v1/namespaces/{}", escape(&key.namespace));
+    if let Some(selector) = pod_selector(&live) {
+        for phase in ["Pending", "Running"] {
+            let path = format!(
+                "{namespace}/pods?limit={SAMPLE}&labelSelector={}&fieldSelector=status.phase%3D{phase}",
+                escape(&selector)
+            );
+            let pods: Value = member.get(&path).await?;
+            if let Some(cause) = items(&pods["items"]).find_map(of_pod) {
+                return Ok(Some(cause));
+            }
+        }
+    }
+    // An event outlives its cause by an hour, so it counts only while pods are missing.
+    if !lacks_pods(&live) {
+        return Ok(None);
+    }
+    let uid = live["metadata"]["uid"].as_str().unwrap_or_default();
+    let fields = escape(&format!("involvedObject.uid={uid},reason=FailedCreate"));
+    let path = format!("{namespace}/events?limit=100&fieldSelector={fields}");
+    let events: Value = member.get(&path).await?;
+    let latest = items(&events["items"]).max_by_key(|event| event["lastTimestamp"].as_str());
+    Ok(latest.map(|event| Cause::of(event, "")))
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn condition<'a>(object: &'a Value, type_: &str, status: &str) -> Option<&'a Value> {
+    items(&object["status"]["conditions"])
+        .find(|one| one["type"] == type_ && one["status"] == status)
+}
+
+fn of_pod(pod: &Value) -> Option<Cause> {
+    if !pod["metadata"]["deletionTimestamp"].is_null() {
+        return None;
+    }
+    let subject = format!("pod {}: ", pod["metadata"]["name"].as_str()?);
+    let status = &pod["status"];
+    let waiting = items(&status["initContainerStatuses"])
+        .chain(items(&status["containerStatuses"]))
+        .map(|container| &container["state"]["waiting"])
+        .find(|waiting| {
+            let reason = waiting["reason"].as_str();
+            reason.is_some_and(|reason| !STARTING.contains(&reason))
+        });
+    let report = condition(pod, "PodScheduled", "False").or(waiting)?;
+    Some(Cause::of(report, &subject))
+}
+
+/// Returns the selector of a workload's pods in the syntax of a query.
+fn pod_selector(workload: &Value) -> Option<String> {
+    let selector = &workload["spec"]["selector"];
+    let labels = match workload["kind"].as_str() {
+        Some("ReplicationController") => selector,
+        _ => &selector["matchLabels"],
+    };
+    let labels = labels.as_object().into_iter().flatten();
+    let labels = labels.filter_map(|(key, value)| Some(format!("{key}={}", value.as_str()?)));
+    let expressions = items(&selector["matchExpressions"]).filter_map(|expression| {
+        let key = expression["key"].as_str()?;
+        let values = items(&expression["values"]).filter_map(Value::as_str);
+        let values = values.collect::<Vec<_>>().join(",");
+        Some(match expression["operator"].as_str()? {
+            "In" => format!("{key} in ({values})"),
+            "NotIn" => format!("{key} notin ({values})"),
+            "Exists" => key.to_owned(),
+            _ => format!("!{key}"),
+        })
+    });
+    let terms: Vec<String> = labels.chain(expressions).collect();
+    (!terms.is_empty()).then(|| terms.join(","))
+}
+
+/// Returns whether a workload's controller has created fewer pods than it should.
+fn lacks_pods(workload: &Value) -> bool {
+    let number = |pointer: &str| workload.pointer(pointer).and_then(Value::as_i64);
+    let count = |pointer: &str| number(pointer).unwrap_or_default();
+    match workload["kind"].as_str() {
+        Some("StatefulSet") => count("/status/replicas") < count("/spec/replicas"),
+        Some("DaemonSet") => {
+            count("/status/currentNumberScheduled") < count("/status/desiredNumberScheduled")
+        }
+        Some("Job") => {
+            let left = number("/spec/completions").unwrap_or(1) - count("/status/succeeded");
+            count("/status/active") < left.min(count("/spec/parallelism"))
+        }
+        _ => false,
+    }
+}

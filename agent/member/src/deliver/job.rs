@@ -1,0 +1,81 @@
+//! A Job runs once: the agent does not recreate a Job that has finished, or that may have.
+
+use evenkeel_shared::{
+    job::final_condition,
+    stamps::TEMPLATE_UID_ANNOTATION,
+    work::{Health, Work},
+};
+use serde_json::Value;
+
+use super::{
+    manifest::ObjectKey,
+    reconcile::Placed,
+    reflect::reflect,
+    verdict::{Fate, key_of},
+};
+
+const VANISHED: &str = "the Job disappeared from the member while the agent was not watching, so it may have finished and \
+                        is not started again; delete and recreate its template to run it";
+
+pub fn is_job(key: &ObjectKey) -> bool {
+    key.api_version == "batch/v1" && key.kind == "Job"
+}
+
+pub fn is_suspended(status: &Value) -> bool {
+    let mut conditions = status["conditions"].as_array().into_iter().flatten();
+    conditions.any(|one| one["type"] == "Suspended" && one["status"] == "True")
+}
+
+/// Returns the result for a finished Job with this status.
+pub fn finished(status: &Value) -> Option<Fate> {
+    let health = if final_condition(status)?["type"] == "Complete" {
+        Health::Healthy
+    } else {
+        Health::Unhealthy
+    };
+    Some(Fate::Placed {
+        status: Some(status.clone()),
+        health,
+    })
+}
+
+/// Returns the result for a Job that is gone or being deleted and must not be created again. Returns `None` for any other
+/// object, and for a Job that is known to be unfinished.
+pub fn not_recreated(
+    work: &Work,
+    key: &ObjectKey,
+    live: Option<&Value>,
+    known: Option<&Placed>,
+) -> Option<Fate> {
+    if !is_job(key) || live.is_some_and(|live| live["metadata"]["deletionTimestamp"].is_null()) {
+        return None;
+    }
+    // The Job of a deleted template of the same name may still be terminating.
+    let template =
+        |object: &Value| object["metadata"]["annotations"][TEMPLATE_UID_ANNOTATION].clone();
+    let mut manifests = work.spec.workload.manifests.iter();
+    let live = live.filter(|live| manifests.any(|manifest| template(manifest) == template(live)));
+    let mut reports = work.status.iter().flat_map(|all| &all.manifest_statuses);
+    let reported = reports.find(|report| key_of(&report.identifier).is_same(key));
+    let statuses = [
+        live.and_then(|live| reflect(live).ok().flatten()),
+        known.and_then(|known| known.status.clone()),
+        reported.and_then(|report| report.status.clone()),
+    ];
+    if let Some(fate) = statuses.iter().flatten().find_map(finished) {
+        return Some(fate);
+    }
+    let was_placed = known.is_some() || reported.is_some();
+    let saw_the_end = live.is_some() || known.is_some_and(|known| known.deletion_observed);
+    let mut last = statuses.into_iter().flatten().next();
+    if !was_placed || saw_the_end || last.as_ref().is_some_and(is_suspended) {
+        return None;
+    }
+    if let Some(status) = last.as_mut().and_then(Value::as_object_mut) {
+        status.remove("active");
+    }
+    Some(Fate::Rejected {
+        why: VANISHED.to_owned(),
+        status: last,
+    })
+}

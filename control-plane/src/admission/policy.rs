@@ -1,0 +1,176 @@
+//! Checks a propagation or override policy against the fleet when it is written.
+
+use std::sync::Arc;
+
+use evenkeel_api::{
+    access::{Admission, Attributes, UserInfo},
+    failure::Failure,
+    kind::{KindScope, Registry},
+};
+use evenkeel_shared::field::FieldError;
+use evenkeel_store::{Key, Store};
+use serde_json::Value;
+
+use crate::{
+    fleet,
+    propagation::skipped::{self, SkippedNamespaces},
+};
+
+/// The paths that a namespaced OverridePolicy may not write. The planner checks the result too, which covers their parents.
+const IDENTITY: [&str; 3] = ["/kind", "/metadata/name", "/metadata/namespace"];
+/// The number of warnings in one response.
+const MOST_WARNINGS: usize = 20;
+
+/// Warns of cluster names that do not exist, of selectors that can match nothing, and of skipped namespaces. These are not
+/// errors, because a cluster may join and a CRD may be installed later.
+pub struct PolicyChecks {
+    pub store: Store,
+    pub registry: Arc<Registry>,
+    pub skipped: SkippedNamespaces,
+}
+
+fn items(list: &Value) -> impl Iterator<Item = (usize, &Value)> {
+    list.as_array().into_iter().flatten().enumerate()
+}
+
+impl Admission for PolicyChecks {
+    fn admit(
+        &self,
+        _: &UserInfo,
+        attributes: &Attributes,
+        old: Option<&Value>,
+        new: Option<&mut Value>,
+    ) -> Result<(), Failure> {
+        let is_override =
+            attributes.group == "policy.karmada.io" && attributes.resource == "overridepolicies";
+        // A stored policy can still be labelled and deleted.
+        let new = new.filter(|new| is_override && old.is_none_or(|old| old["spec"] != new["spec"]));
+        let Some(policy) = new else { return Ok(()) };
+        let spec = &policy["spec"];
+        let rules = items(&spec["overrideRules"])
+            .map(|(i, rule)| (format!("spec.overrideRules[{i}]"), rule));
+        let mut errors = Vec::new();
+        for (path, rule) in rules.chain([("spec".to_owned(), spec)]) {
+            for (i, overrider) in items(&rule["overriders"]["plaintext"]) {
+                if IDENTITY.iter().any(|path| overrider["path"] == *path) {
+                    errors.push(FieldError::forbidden(
+                        format!("{path}.overriders.plaintext[{i}].path"),
+                        "an OverridePolicy may not change the kind, namespace or name of an object",
+                    ));
+                }
+            }
+        }
+        if errors.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::invalid(
+            &attributes.group,
+            "OverridePolicy",
+            &attributes.name,
+            &errors,
+        ))
+    }
+
+    fn warnings(&self, attributes: &Attributes, policy: &Value) -> Vec<String> {
+        let resource = &attributes.resource;
+        let is_policy =
+            resource.ends_with("propagationpolicies") || resource.ends_with("overridepolicies");
+        let mut warnings = Vec::new();
+        if attributes.group != "policy.karmada.io"
+            || !is_policy
+            || !policy["metadata"]["deletionTimestamp"].is_null()
+        {
+            return warnings;
+        }
+        let namespace = attributes.namespace.as_str();
+        if self.skipped.contains(namespace) {
+            warnings.push(format!(
+                "metadata.namespace: {}",
+                skipped::explanation(namespace)
+            ));
+        }
+        for (i, selector) in items(&policy["spec"]["resourceSelectors"]) {
+            let problem = self.selector_problem(selector, namespace);
+            warnings
+                .extend(problem.map(|problem| format!("spec.resourceSelectors[{i}]: {problem}")));
+        }
+        self.unknown_clusters(&policy["spec"], "spec", &mut warnings);
+        warnings.truncate(MOST_WARNINGS);
+        warnings
+    }
+}
+
+impl PolicyChecks {
+    /// Returns what is wrong with a selector of a policy in `namespace`, which is empty for a cluster-wide policy.
+    fn selector_problem(&self, selector: &Value, namespace: &str) -> Option<String> {
+        let text = |field: &str| selector[field].as_str().unwrap_or_default();
+        let (api_version, name) = (text("apiVersion"), text("kind"));
+        let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
+        let table = self.registry.table();
+        let Some(kind) = table.find_kind(group, name) else {
+            let similar = table.kinds.iter().find(|kind| {
+                kind.kind.eq_ignore_ascii_case(name) || kind.plural.eq_ignore_ascii_case(name)
+            });
+            let hint = similar.map_or_else(
+                || "wildcards are not supported, and a custom kind needs its CRD in the control plane".to_owned(),
+                |kind| format!("did you mean apiVersion {:?} and kind {:?}?", kind.api_version(), kind.kind),
+            );
+            return Some(format!(
+                "selects nothing: the kind {name:?} is not served in {api_version:?}; {hint}"
+            ));
+        };
+        let selected = text("namespace");
+        // Charts select their own Namespace, which follows its content in any case.
+        let is_cluster_scoped =
+            kind.scope != KindScope::Namespaced && (group, name) != ("", "Namespace");
+        if is_cluster_scoped && !namespace.is_empty() {
+            Some(format!(
+                "selects nothing: {name} is cluster-scoped, and needs a cluster-wide policy"
+            ))
+        } else if is_cluster_scoped && !selected.is_empty() {
+            Some(format!(
+                "selects nothing: {name} is cluster-scoped, and the selector names a namespace"
+            ))
+        } else if namespace.is_empty() && self.skipped.contains(selected) {
+            Some(format!(
+                "selects nothing: {}",
+                skipped::explanation(selected)
+            ))
+        } else if table.find(group, version, kind.plural).is_none() {
+            Some(format!(
+                "{api_version:?} is not served; the selector matches {name} in {:?}",
+                kind.api_version()
+            ))
+        } else {
+            None
+        }
+    }
+
+    /// Adds a warning for each name of a cluster below `value` that no Cluster has.
+    fn unknown_clusters(&self, value: &Value, path: &str, warnings: &mut Vec<String>) {
+        for (i, item) in items(value) {
+            self.unknown_clusters(item, &format!("{path}[{i}]"), warnings);
+        }
+        for (field, below) in value.as_object().into_iter().flatten() {
+            match field.as_str() {
+                _ if warnings.len() >= MOST_WARNINGS => return,
+                "overriders" | "resourceSelectors" | "labelSelector" => {}
+                "clusterNames" | "exclude" => {
+                    let names = items(below).filter_map(|(i, name)| Some((i, name.as_str()?)));
+                    let is_unknown = |name: &str| {
+                        self.store
+                            .get(&Key::new(fleet::resource(), None, name))
+                            .is_none()
+                    };
+                    let unknown = names
+                        .filter(|(_, name)| is_unknown(name))
+                        .take(MOST_WARNINGS);
+                    warnings.extend(unknown.map(|(i, name)| {
+                        format!("{path}.{field}[{i}]: no cluster is named {name:?}")
+                    }));
+                }
+                _ => self.unknown_clusters(below, &format!("{path}.{field}"), warnings),
+            }
+        }
+    }
+}

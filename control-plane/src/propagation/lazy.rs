@@ -1,0 +1,76 @@
+//! A policy with `activationPreference: Lazy` takes effect on a template only when the template is created or edited.
+//!
+//! As in Karmada this holds for a new policy, for an edit of a policy, and for a policy that preempts another one. A binding
+//! remembers the digest of its template, because many kinds have no generation, and labels never count towards one.
+
+use evenkeel_shared::{
+    binding::ResourceBinding,
+    policy::{ActivationPreference, Suspension},
+};
+use serde_json::Value;
+use sha2::{Digest, Sha256};
+
+use super::{
+    binding::{Claim, annotation},
+    template::Facts,
+};
+
+/// On a binding: the generation of the template when a `Lazy` policy last saw it. It decides where the digest is missing.
+pub const GENERATION_ANNOTATION: &str = "policy.evenkeel.io/activated-generation";
+/// On a binding: the [`digest`] of the template when a `Lazy` policy last saw it.
+pub const DIGEST_ANNOTATION: &str = "policy.evenkeel.io/activated-digest";
+
+/// Returns a digest of what users write in a template. It is stored, so a change of this function activates all policies.
+pub fn digest(template: &Value) -> String {
+    let mut hasher = Sha256::new();
+    for (field, value) in template.as_object().into_iter().flatten() {
+        if !["apiVersion", "metadata", "status"].contains(&field.as_str()) {
+            hasher.update(format!("{field}={value};"));
+        }
+    }
+    let metadata = &template["metadata"];
+    hasher.update(format!(
+        "{};{}",
+        metadata["labels"], metadata["annotations"]
+    ));
+    let mut first = [0; 16];
+    first.copy_from_slice(&hasher.finalize()[..16]);
+    format!("{:032x}", u128::from_be_bytes(first))
+}
+
+pub fn is_lazy(claim: &Claim) -> bool {
+    claim.spec.activation_preference == Some(ActivationPreference::Lazy)
+}
+
+/// Replaces what a `Lazy` policy asks for by what the binding has, unless the template has changed.
+pub fn defer(
+    claim: &mut Claim,
+    object: Option<&Value>,
+    template: &Facts,
+    standing: &ResourceBinding,
+) {
+    if !is_lazy(claim) {
+        return;
+    }
+    let is_unchanged = match annotation(standing, DIGEST_ANNOTATION).zip(object) {
+        Some((seen, object)) => seen == digest(object),
+        None => annotation(standing, GENERATION_ANNOTATION)
+            .is_none_or(|seen| seen == template.generation.to_string()),
+    };
+    if !is_unchanged {
+        return;
+    }
+    let has = &standing.spec;
+    let spec = &mut claim.spec;
+    spec.placement = has.placement.clone().unwrap_or_default();
+    spec.propagate_deps = has.propagate_deps;
+    spec.scheduler_name.clone_from(&has.scheduler_name);
+    spec.failover.clone_from(&has.failover);
+    spec.conflict_resolution
+        .clone_from(&has.conflict_resolution);
+    spec.preserve_resources_on_deletion = has.preserve_resources_on_deletion;
+    spec.suspension = has.suspension.as_ref().map(|held| Suspension {
+        dispatching: held.dispatching,
+        dispatching_on_clusters: held.dispatching_on_clusters.clone(),
+    });
+}

@@ -1,0 +1,4 @@
+//! The integration tests of this crate, in one binary: linking is most of what a test binary costs.
+
+mod rules;
+mod vectors;

@@ -1,0 +1,317 @@
+//! Data outlives a slip.
+
+use serde_json::{Value, json};
+
+use super::fixture::{
+    APP, Fleet, WEB, WIDGET_CRD, binding, deployment, policy, renaming, widget_crd,
+};
+
+const CLAIM: &str = "v1/persistentvolumeclaims/data";
+const MANAGED: &str = "/metadata/labels/karmada.io~1managed";
+const DATA: &str = "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data},
+    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}";
+
+fn widget(name: &str) -> String {
+    format!("{{apiVersion: $NS.test/v1, kind: Widget, metadata: {{name: {name}}}}}")
+}
+
+async fn place_crd(fleet: &Fleet, clusters: &str) {
+    let kinds = "apiextensions.k8s.io/v1/CustomResourceDefinition";
+    fleet
+        .hub
+        .apply(&policy(
+            "ClusterPropagationPolicy",
+            "crds",
+            kinds,
+            clusters,
+            "",
+            "",
+        ))
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_claim_is_released_by_a_cluster_that_leaves_and_deleted_with_its_template() {
+    let fleet = Fleet::start(2).await;
+    fleet.hub.apply(DATA).await;
+    fleet
+        .place("v1/PersistentVolumeClaim", "m1, m2", "", "")
+        .await;
+    let uid = fleet.m[1].gets(CLAIM).await["metadata"]["uid"].clone();
+    // An eviction waits for a healthy replacement, which needs a volume.
+    fleet.m[0].gets(CLAIM).await;
+    fleet.members[0].take_away(&fleet.hub.path("/v1/persistentvolumes/$NS"));
+    let volume = "{apiVersion: v1, kind: PersistentVolume, metadata: {name: $NS}, spec: {accessModes: [ReadWriteOnce],
+        capacity: {storage: 1Gi}, nfs: {server: nfs.invalid, path: /x}, claimRef: {namespace: $NS, name: data}}}";
+    fleet.m[0].apply(volume).await;
+    fleet.m[0]
+        .patch(
+            CLAIM,
+            json!({"spec": {"volumeName": fleet.members[0].namespace}}),
+        )
+        .await;
+
+    fleet
+        .place("v1/PersistentVolumeClaim", "m1, n2", "", "")
+        .await;
+    fleet.m[1].keeps_released(CLAIM).await;
+    fleet
+        .hub
+        .has_event("PersistentVolumeClaim", "LeftBehind", "stays in cluster m2")
+        .await;
+    fleet
+        .place("v1/PersistentVolumeClaim", "m1, m2", "", "")
+        .await;
+    fleet.m[1].becomes(CLAIM, MANAGED, "true").await;
+    assert_eq!(fleet.m[1].field(CLAIM, "/metadata/uid").await, uid);
+
+    fleet.hub.run("delete cluster m2").await;
+    fleet.m[1].keeps_released(CLAIM).await;
+    fleet.hub.run("delete pvc data").await;
+    fleet.m[0].loses(CLAIM).await;
+    assert_eq!(fleet.m[1].field(CLAIM, "/metadata/uid").await, uid);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_crd_stays_while_the_member_has_objects_of_its_kind() {
+    let fleet = Fleet::start(2).await;
+    fleet.hub.apply(&widget_crd("")).await;
+    place_crd(&fleet, "m1, m2").await;
+    fleet.m[1]
+        .has_condition(WIDGET_CRD, "Established", "True")
+        .await;
+    fleet.m[1].run("create namespace $NS").await;
+    fleet.m[1].apply(&widget("own")).await;
+    place_crd(&fleet, "m1").await;
+    fleet.m[1].keeps_released(WIDGET_CRD).await;
+    fleet
+        .hub
+        .has_event("CustomResourceDefinition", "LeftBehind", "custom resources")
+        .await;
+
+    fleet.hub.apply(&widget("placed")).await;
+    fleet.place("$NS.test/v1/Widget", "m1", "", "").await;
+    fleet.m[0].gets("$NS.test/v1/widgets/placed").await;
+    place_crd(&fleet, "m2").await;
+    fleet.m[1].becomes(WIDGET_CRD, MANAGED, "true").await;
+    let bound = "/work.karmada.io/v1alpha2/clusterresourcebindings/widgets.$NS.test-customresourcedefinition";
+    fleet
+        .hub
+        .becomes(bound, "/spec/gracefulEvictionTasks", Value::Null)
+        .await;
+    fleet.m[0].stays(WIDGET_CRD, MANAGED, "true").await;
+    fleet.hub.has_condition(bound, "FullyApplied", "True").await;
+
+    fleet.hub.run("delete crd widgets.$NS.test").await;
+    fleet.m[0].loses(WIDGET_CRD).await;
+    fleet.m[1].keeps_released(WIDGET_CRD).await;
+    fleet.m[1].gets("$NS.test/v1/widgets/own").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dependencies_inherit_from_the_workload() {
+    const SECRET: &str = "v1/secrets/conf";
+    let fleet = Fleet::start(2).await;
+    fleet.m[0].run("create namespace $NS").await;
+    fleet.m[0]
+        .run("create secret generic conf --from-literal=k=old")
+        .await;
+    fleet
+        .hub
+        .run("create secret generic conf --from-literal=k=new")
+        .await;
+    fleet.hub.apply(DATA).await;
+    let volumes = "volumes: [{name: s, secret: {secretName: conf}}, {name: d, persistentVolumeClaim: {claimName: data}}]";
+    fleet
+        .hub
+        .apply(&deployment("", &format!("{volumes}, {APP}")))
+        .await;
+    let spec =
+        "propagateDeps: true, preserveResourcesOnDeletion: true, conflictResolution: Overwrite";
+    fleet.place("apps/v1/Deployment", "m1", "", spec).await;
+    // Another workload keeps the Secret's binding alive.
+    let pod = format!(
+        "{{apiVersion: v1, kind: Pod, metadata: {{name: other}}, spec: {{imagePullSecrets: [{{name: conf}}], {APP}}}}}"
+    );
+    fleet
+        .hub
+        .apply(&format!(
+            "{pod}\n---\n{}",
+            policy(
+                "PropagationPolicy",
+                "other",
+                "v1/Pod",
+                "m2",
+                "",
+                "propagateDeps: true"
+            )
+        ))
+        .await;
+    for name in [
+        "conf-secret",
+        "data-persistentvolumeclaim",
+        "web-deployment",
+    ] {
+        fleet
+            .hub
+            .has_condition(&binding(name), "FullyApplied", "True")
+            .await;
+    }
+    fleet.m[0].becomes(SECRET, "/data/k", "bmV3").await;
+    fleet.m[1].gets(SECRET).await;
+    fleet.hub.run("delete deployment web").await;
+    for address in [WEB, SECRET, CLAIM] {
+        fleet.m[0].keeps_released(address).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dependency_stays_until_the_rollout_that_drops_it_is_healthy() {
+    let fleet = Fleet::start(1).await;
+    fleet
+        .place("apps/v1/Deployment", "m1", "", "propagateDeps: true")
+        .await;
+    let version = |map: &str, image: &str| {
+        let pod = format!(
+            "volumes: [{{name: s, configMap: {{name: {map}}}}}], containers: [{{name: app, image: {image}}}]"
+        );
+        format!(
+            "{{apiVersion: v1, kind: ConfigMap, metadata: {{name: {map}}}}}\n---\n{}",
+            deployment("", &pod)
+        )
+    };
+    fleet.hub.apply(&version("one", "app")).await;
+    fleet.hub.becomes(WEB, "/status/availableReplicas", 1).await;
+    fleet.hub.apply(&version("two", "crash")).await;
+    fleet.m[0].gets("v1/configmaps/two").await;
+    fleet.m[0]
+        .stays("v1/configmaps/one", "/metadata/name", "one")
+        .await;
+    fleet.hub.apply(&version("two", "fixed")).await;
+    fleet.m[0].loses("v1/configmaps/one").await;
+
+    // A claim that is deleted just after its workload is deleted, and not released in between.
+    let with_claim = deployment(
+        "",
+        &format!("volumes: [{{name: d, persistentVolumeClaim: {{claimName: data}}}}], {APP}"),
+    );
+    fleet.hub.apply(&format!("{DATA}\n---\n{with_claim}")).await;
+    fleet.m[0].gets(CLAIM).await;
+    fleet.hub.run("delete deployment web").await;
+    fleet.m[0].loses(WEB).await;
+    fleet.hub.run("delete pvc data").await;
+    fleet.m[0].loses(CLAIM).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn protected_objects_and_the_fleets_namespaces_cannot_be_deleted() {
+    const LABEL: &str = "resourcetemplate.karmada.io/deletion-protected";
+    let fleet = Fleet::start(1).await;
+    fleet.hub.apply(&widget_crd("")).await;
+    fleet
+        .hub
+        .has_condition(WIDGET_CRD, "Established", "True")
+        .await;
+    fleet.hub.apply(&widget("w")).await;
+    fleet
+        .hub
+        .run(&format!("label widget w {LABEL}=Always"))
+        .await;
+    for (target, expected) in [
+        ("widget w", LABEL),
+        ("--raw /apis/$NS.test/v1/namespaces/$NS/widgets", LABEL),
+        ("namespace $NS", "/w would be deleted with it"),
+        ("crd widgets.$NS.test", "/w would be deleted with it"),
+        (
+            "namespace karmada-es-m1",
+            "holds the Works of the cluster m1",
+        ),
+        ("namespace karmada-cluster", "may not be deleted"),
+        ("namespace karmada-system", "may not be deleted"),
+    ] {
+        fleet
+            .hub
+            .rejects(&format!("delete --wait=false {target}"), expected)
+            .await;
+    }
+    fleet.hub.run(&format!("label widget w {LABEL}-")).await;
+    fleet.hub.run("delete namespace $NS").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dependency_of_a_released_workload_outlives_its_other_workloads() {
+    const SECRET: &str = "v1/secrets/conf";
+    let fleet = Fleet::start(1).await;
+    fleet
+        .hub
+        .run("create secret generic conf --from-literal=k=v")
+        .await;
+    let pod = format!("imagePullSecrets: [{{name: conf}}], {APP}");
+    let other = policy(
+        "PropagationPolicy",
+        "other",
+        "v1/Pod",
+        "m1",
+        "",
+        "propagateDeps: true",
+    );
+    fleet.hub.apply(&other).await;
+    fleet
+        .hub
+        .apply(&format!(
+            "{{apiVersion: v1, kind: Pod, metadata: {{name: other}}, spec: {{{pod}}}}}"
+        ))
+        .await;
+    fleet.hub.apply(&deployment("", &pod)).await;
+    let spec = "propagateDeps: true, preserveResourcesOnDeletion: true";
+    fleet.place("apps/v1/Deployment", "m1", "", spec).await;
+    for name in ["web-deployment", "other-pod"] {
+        fleet
+            .hub
+            .has_condition(&binding(name), "FullyApplied", "True")
+            .await;
+        fleet.hub.mentions(&binding("conf-secret"), name).await;
+    }
+    fleet.m[0].gets(SECRET).await;
+    fleet.hub.run("delete deployment web").await;
+    fleet.m[0].keeps_released(WEB).await;
+    fleet.hub.run("delete pod other").await;
+    fleet.m[0].keeps_released(SECRET).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn renaming_a_claim_releases_the_old_one() {
+    let fleet = Fleet::start(1).await;
+    fleet.place("v1/PersistentVolumeClaim", "m1", "", "").await;
+    fleet.hub.apply(DATA).await;
+    fleet.m[0].gets(CLAIM).await;
+    fleet
+        .hub
+        .apply(&renaming("v1", "PersistentVolumeClaim"))
+        .await;
+    fleet.m[0].gets("v1/persistentvolumeclaims/renamed").await;
+    fleet.m[0].keeps_released(CLAIM).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_crd_is_delivered_again_after_its_binding_was_deleted() {
+    let fleet = Fleet::start(1).await;
+    fleet.hub.apply(&widget_crd("")).await;
+    place_crd(&fleet, "m1").await;
+    fleet.m[0]
+        .has_condition(WIDGET_CRD, "Established", "True")
+        .await;
+    fleet.place("$NS.test/v1/Widget", "m1", "", "").await;
+    fleet.hub.apply(&widget("placed")).await;
+    let placed = fleet.m[0].gets("$NS.test/v1/widgets/placed").await;
+    fleet.hub.run("delete clusterresourcebindings --all").await;
+    fleet.hub.run("label crd widgets.$NS.test edit=one").await;
+    tokio::time::sleep(std::time::Duration::from_secs(30)).await;
+    fleet.m[0]
+        .becomes(WIDGET_CRD, "/metadata/labels/edit", "one")
+        .await;
+    let uid = fleet.m[0]
+        .field("$NS.test/v1/widgets/placed", "/metadata/uid")
+        .await;
+    assert_eq!(uid, placed["metadata"]["uid"]);
+}

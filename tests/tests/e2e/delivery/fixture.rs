@@ -1,0 +1,359 @@
+//! A control plane with real members `m1` and `m2`, and one namespace. `$NS` in a manifest, a command or an address stands for it.
+
+use std::time::Duration;
+
+use evenkeel_tests::{
+    harness::{
+        Agent, ControlPlane, Kubectl, Target, Timings, eventually, kubectl::Printed, throughout,
+    },
+    real::objects::Objects,
+};
+use serde_json::{Value, json};
+
+use crate::e2e::JOINS;
+
+/// The deadline for a change to pass through Kubernetes' controllers.
+pub const SETTLES: Duration = Duration::from_mins(1);
+pub const DIVIDED: &str =
+    "replicaScheduling: {replicaSchedulingType: Divided, replicaDivisionPreference: Weighted}";
+
+/// One API server of the fleet. An address is `GROUP/VERSION/PLURAL/NAME`, with a leading `/` if it is cluster-scoped.
+pub struct Side {
+    kubectl: Kubectl,
+    objects: Objects,
+    namespace: String,
+}
+
+impl Side {
+    pub fn of(member: &Target, namespace: &str) -> Self {
+        Self {
+            kubectl: member.kubectl(),
+            objects: Objects(member.client.clone()),
+            namespace: namespace.to_owned(),
+        }
+    }
+
+    /// Runs kubectl in the namespace. The arguments are separated by spaces.
+    pub async fn try_with(&self, arguments: &str, manifests: &str) -> Printed {
+        let arguments = format!("-n $NS {arguments}").replace("$NS", &self.namespace);
+        let manifests = format!("---\n{manifests}").replace("$NS", &self.namespace);
+        self.kubectl
+            .run_with(&arguments.split(' ').collect::<Vec<_>>(), &manifests)
+            .await
+    }
+
+    /// Runs kubectl, which has to succeed, and returns its warnings.
+    pub async fn run_with(&self, arguments: &str, manifests: &str) -> String {
+        let printed = self.try_with(arguments, manifests).await;
+        assert_eq!(
+            printed.code,
+            Some(0),
+            "kubectl {arguments}: {}",
+            printed.stderr
+        );
+        printed.stderr
+    }
+
+    pub async fn run(&self, arguments: &str) {
+        self.run_with(arguments, "").await;
+    }
+
+    pub async fn apply(&self, manifests: &str) -> String {
+        self.run_with("apply --validate=false -f -", manifests)
+            .await
+    }
+
+    pub async fn rejects(&self, arguments: &str, expected: &str) {
+        let printed = self.try_with(arguments, "").await;
+        assert!(
+            printed.code != Some(0) && printed.stderr.contains(expected),
+            "kubectl {arguments}: {printed:?}"
+        );
+    }
+
+    pub fn path(&self, address: &str) -> String {
+        let parts: Vec<&str> = address.trim_start_matches('/').split('/').collect();
+        let (root, split) = if parts[0] == "v1" {
+            ("api", 1)
+        } else {
+            ("apis", 2)
+        };
+        let scope = if address.starts_with('/') {
+            ""
+        } else {
+            "/namespaces/$NS"
+        };
+        format!(
+            "/{root}/{}{scope}/{}",
+            parts[..split].join("/"),
+            parts[split..].join("/")
+        )
+        .replace("$NS", &self.namespace)
+    }
+
+    /// Returns an object or a list, or null.
+    pub async fn get(&self, address: &str) -> Value {
+        self.objects
+            .get(&self.path(address))
+            .await
+            .unwrap()
+            .unwrap_or_default()
+    }
+
+    pub async fn field(&self, address: &str, pointer: &str) -> Value {
+        self.get(address)
+            .await
+            .pointer(pointer)
+            .cloned()
+            .unwrap_or_default()
+    }
+
+    pub async fn patch(&self, address: &str, patch: Value) {
+        self.objects
+            .merge(&self.path(address), &patch)
+            .await
+            .unwrap();
+    }
+
+    /// Waits until an object passes a check, and returns it.
+    pub async fn until(&self, address: &str, what: &str, check: impl Fn(&Value) -> bool) -> Value {
+        eventually(&format!("{address}: {what}"), SETTLES, async || {
+            let mut object = self.get(address).await;
+            if check(&object) {
+                return Ok(object);
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            if let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) {
+                metadata.remove("managedFields");
+            }
+            Err(format!("{:.6000}", object.to_string()))
+        })
+        .await
+    }
+
+    pub async fn becomes(&self, address: &str, pointer: &str, expected: impl Into<Value>) {
+        let expected = expected.into();
+        let is_so = |object: &Value| {
+            !object.is_null() && *object.pointer(pointer).unwrap_or(&Value::Null) == expected
+        };
+        self.until(address, &format!("{pointer} is {expected}"), is_so)
+            .await;
+    }
+
+    pub async fn mentions(&self, address: &str, text: &str) {
+        self.until(address, text, |object| object.to_string().contains(text))
+            .await;
+    }
+
+    pub async fn gets(&self, address: &str) -> Value {
+        self.until(address, "it exists", |object| !object.is_null())
+            .await
+    }
+
+    pub async fn loses(&self, address: &str) {
+        self.until(address, "it is gone", Value::is_null).await;
+    }
+
+    /// Waits until the agent has taken its marks off an object that is not being deleted.
+    pub async fn keeps_released(&self, address: &str) {
+        self.becomes(address, "/metadata/labels/karmada.io~1managed", Value::Null)
+            .await;
+        assert_eq!(
+            self.field(address, "/metadata/deletionTimestamp").await,
+            Value::Null,
+            "{address}"
+        );
+    }
+
+    /// Checks for three seconds, many times the latency of a delivery, that a field keeps a value. Null stands for absent.
+    pub async fn stays(&self, address: &str, pointer: &str, expected: impl Into<Value>) {
+        let expected = expected.into();
+        throughout(
+            &format!("{address}{pointer} is {expected}"),
+            Duration::from_secs(3),
+            async || {
+                let found = self.field(address, pointer).await;
+                (found == expected).then_some(()).ok_or(found)
+            },
+        )
+        .await;
+    }
+
+    /// Waits until an object has a condition with this status, and returns its message.
+    pub async fn has_condition(&self, address: &str, type_: &str, status: &str) -> String {
+        let object = self
+            .until(address, &format!("{type_} is {status}"), |object| {
+                condition(object, type_)["status"] == status
+            })
+            .await;
+        condition(&object, type_)["message"]
+            .as_str()
+            .unwrap_or_default()
+            .to_owned()
+    }
+
+    /// Waits for an event on an object of this kind whose message has a text.
+    pub async fn has_event(&self, kind: &str, reason: &str, text: &str) {
+        let matches = |event: &Value| {
+            event["involvedObject"]["kind"] == kind
+                && event["reason"] == reason
+                && event["message"].to_string().contains(text)
+        };
+        let has_it = |list: &Value| list["items"].as_array().into_iter().flatten().any(matches);
+        self.until(
+            "/v1/events",
+            &format!("{reason} on a {kind}: {text}"),
+            has_it,
+        )
+        .await;
+    }
+}
+
+pub fn condition<'a>(object: &'a Value, type_: &str) -> &'a Value {
+    let mut conditions = object["status"]["conditions"]
+        .as_array()
+        .into_iter()
+        .flatten();
+    conditions
+        .find(|one| one["type"] == type_)
+        .unwrap_or(&Value::Null)
+}
+
+pub fn binding(name: &str) -> String {
+    format!("work.karmada.io/v1alpha2/resourcebindings/{name}")
+}
+
+/// Returns a Deployment `web`. `spec` and `pod` are further fields in YAML's flow style.
+pub fn deployment(spec: &str, pod: &str) -> String {
+    workload("Deployment", "web", spec, pod)
+}
+
+pub fn workload(kind: &str, name: &str, spec: &str, pod: &str) -> String {
+    format!(
+        "{{apiVersion: apps/v1, kind: {kind}, metadata: {{name: {name}}}, spec: {{selector: {{matchLabels: {{app: {name}}}}},
+          template: {{metadata: {{labels: {{app: {name}}}}}, spec: {{{pod}}}}}, {spec}}}}}"
+    )
+}
+
+/// Returns a CRD for the kind `Widget` in the group `$NS.test`, with `v1` stored and `v1beta1` served.
+pub fn widget_crd(properties: &str) -> String {
+    let schema = format!(
+        "schema: {{openAPIV3Schema: {{type: object, properties: {{spec: {{type: object, properties: {{{properties}}}}}}}}}}}"
+    );
+    format!(
+        "{{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {{name: widgets.$NS.test}},
+          spec: {{group: $NS.test, scope: Namespaced, names: {{kind: Widget, plural: widgets}}, versions: [
+            {{name: v1beta1, served: true, storage: false, {schema}}}, {{name: v1, served: true, storage: true, {schema}}}]}}}}"
+    )
+}
+
+pub const WIDGET_CRD: &str = "/apiextensions.k8s.io/v1/customresourcedefinitions/widgets.$NS.test";
+pub const WEB: &str = "apps/v1/deployments/web";
+pub const APP: &str = "containers: [{name: app, image: app}]";
+
+pub struct Fleet {
+    // Agents end first, or they would put back what the members clean up.
+    pub agents: Vec<Agent>,
+    pub hub: Side,
+    pub m: Vec<Side>,
+    pub control_plane: ControlPlane,
+    pub members: Vec<Target>,
+}
+
+impl Fleet {
+    /// Starts a fleet of one or two shared members.
+    pub async fn start(size: usize) -> Self {
+        Self::with_flags(size, &[]).await
+    }
+
+    pub async fn with_flags(size: usize, flags: &[&str]) -> Self {
+        let members = ["m1", "m2"].into_iter().take(size).enumerate();
+        let members =
+            futures::future::join_all(members.map(|(index, name)| Target::real(name, index)));
+        Self::of(members.await, flags).await
+    }
+
+    pub async fn of(members: Vec<Target>, flags: &[&str]) -> Self {
+        // Real members share the processors, and may answer a probe late.
+        let timings = Timings {
+            monitor_grace: Duration::from_secs(6),
+            threshold: Duration::from_secs(5),
+            ..Timings::SHORT
+        };
+        let control_plane = ControlPlane::start_with(timings, flags).await;
+        let agents = members
+            .iter()
+            .map(|member| Agent::join(&control_plane, member))
+            .collect();
+        let namespace = members[0].namespace.clone();
+        let hub = Side {
+            kubectl: control_plane.kubectl(),
+            objects: Objects(control_plane.client().await),
+            namespace: namespace.clone(),
+        };
+        let object =
+            json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
+        hub.objects
+            .create("/api/v1/namespaces", &object)
+            .await
+            .unwrap();
+        for member in &members {
+            member.look_after(&namespace);
+            member.take_away(&hub.path(WIDGET_CRD));
+            control_plane.reported(&member.name, JOINS).await;
+        }
+        let m = members
+            .iter()
+            .map(|member| Side::of(member, &namespace))
+            .collect();
+        Self {
+            agents,
+            hub,
+            m,
+            control_plane,
+            members,
+        }
+    }
+
+    /// Applies the PropagationPolicy `p`, and returns the warnings. `kinds` are `API_VERSION/KIND`, separated by spaces.
+    pub async fn place(&self, kinds: &str, clusters: &str, placement: &str, spec: &str) -> String {
+        self.hub
+            .apply(&policy(
+                "PropagationPolicy",
+                "p",
+                kinds,
+                clusters,
+                placement,
+                spec,
+            ))
+            .await
+    }
+}
+
+pub fn policy(
+    kind: &str,
+    name: &str,
+    kinds: &str,
+    clusters: &str,
+    placement: &str,
+    spec: &str,
+) -> String {
+    let selectors = kinds.split(' ').map(|kind| {
+        let (api_version, kind) = kind.rsplit_once('/').unwrap();
+        format!("{{apiVersion: '{api_version}', kind: '{kind}'}}")
+    });
+    format!(
+        "{{apiVersion: policy.karmada.io/v1alpha1, kind: {kind}, metadata: {{name: {name}}}, spec: {{resourceSelectors: [{}],
+          placement: {{clusterAffinity: {{clusterNames: [{clusters}]}}, {placement}}}, {spec}}}}}",
+        selectors.collect::<Vec<_>>().join(", ")
+    )
+}
+
+/// Returns a ClusterOverridePolicy that gives every object of a kind the name `renamed`.
+pub fn renaming(api_version: &str, kind: &str) -> String {
+    format!(
+        "{{apiVersion: policy.karmada.io/v1alpha1, kind: ClusterOverridePolicy, metadata: {{name: renaming}}, spec: {{
+          resourceSelectors: [{{apiVersion: {api_version}, kind: {kind}}}],
+          overrideRules: [{{overriders: {{plaintext: [{{operator: replace, path: /metadata/name, value: renamed}}]}}}}]}}}}"
+    )
+}

@@ -1,0 +1,10 @@
+//! Delivery to real Kubernetes members, by agents with the rights of the shipped manifest.
+
+mod data;
+mod fixture;
+mod jobs;
+mod outages;
+mod policies;
+mod round_trip;
+mod status;
+mod takeover;

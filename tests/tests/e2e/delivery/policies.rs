@@ -1,0 +1,360 @@
+//! Nothing that a policy selects is dropped silently, and an override stays within its object.
+
+use serde_json::{Value, json};
+
+use super::fixture::{APP, Fleet, WEB, binding, deployment, policy, renaming};
+
+fn override_policy(kind: &str, name: &str, path: &str, value: &Value) -> String {
+    json!({"apiVersion": "policy.karmada.io/v1alpha1", "kind": kind, "metadata": {"name": name}, "spec": {
+        "resourceSelectors": [{"apiVersion": "v1", "kind": "ConfigMap", "name": name}],
+        "overrideRules": [{"overriders": {"plaintext": [{"path": path, "operator": "add", "value": value}]}}]}})
+    .to_string()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_valid_name_arrives_and_leaves_alone() {
+    let fleet = Fleet::start(1).await;
+    fleet
+        .place("rbac.authorization.k8s.io/v1/Role", "m1", "", "")
+        .await;
+    let long = "n".repeat(253);
+    let names = [
+        "app:reader",
+        "system::leader",
+        "pod_reader",
+        "team:view",
+        "team.view",
+        "Team.View",
+        &long,
+    ];
+    let role = |name: &str| format!("rbac.authorization.k8s.io/v1/roles/{name}");
+    let manifests = names.map(|name| {
+        format!(
+            "{{apiVersion: rbac.authorization.k8s.io/v1, kind: Role, metadata: {{name: '{name}'}}}}"
+        )
+    });
+    fleet.hub.apply(&manifests.join("\n---\n")).await;
+    for name in names {
+        fleet.m[0].gets(&role(name)).await;
+    }
+    fleet.hub.gets(&binding("app.reader-role")).await;
+    let uid = fleet.m[0].field(&role("team.view"), "/metadata/uid").await;
+    fleet.hub.run("delete role team:view Team.View").await;
+    fleet.m[0].loses(&role("team:view")).await;
+    fleet.m[0].loses(&role("Team.View")).await;
+    fleet.m[0]
+        .stays(&role("team.view"), "/metadata/uid", uid)
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_policy_that_cannot_do_what_it_says_is_warned_of() {
+    let fleet = Fleet::with_flags(
+        1,
+        &["--skipped-propagating-namespaces=kube-system,skipped-.*"],
+    )
+    .await;
+    fleet.hub.apply(&deployment("", APP)).await;
+    for (kinds, clusters, expected) in [
+        (
+            "v1/Secret",
+            "m1, n2",
+            "spec.placement.clusterAffinity.clusterNames[1]: no cluster is named \"n2\"",
+        ),
+        (
+            "v1/deployment",
+            "m1",
+            "did you mean apiVersion \"apps/v1\" and kind \"Deployment\"?",
+        ),
+        ("*/*", "m1", "spec.resourceSelectors[0]: selects nothing"),
+        (
+            "rbac.authorization.k8s.io/v1/ClusterRole",
+            "m1",
+            "is cluster-scoped",
+        ),
+    ] {
+        let warnings = fleet.place(kinds, clusters, "", "").await;
+        assert!(warnings.contains(expected), "{kinds}: {warnings}");
+    }
+    assert_eq!(
+        fleet
+            .place(
+                "v1/Secret autoscaling/v1/HorizontalPodAutoscaler",
+                "m1",
+                "",
+                ""
+            )
+            .await,
+        ""
+    );
+    for (namespace, is_skipped) in [
+        ("evenkeel-system", true),
+        ("skipped-a", true),
+        ("kube-$NS", false),
+    ] {
+        let maps = policy("PropagationPolicy", "p", "v1/ConfigMap", "m1", "", "");
+        fleet
+            .hub
+            .run(&format!("create namespace {namespace}"))
+            .await;
+        fleet
+            .hub
+            .run(&format!("-n {namespace} create configmap a"))
+            .await;
+        let warnings = fleet
+            .hub
+            .run_with(&format!("-n {namespace} apply -f -"), &maps)
+            .await;
+        assert_eq!(
+            warnings.contains("is reserved"),
+            is_skipped,
+            "{namespace}: {warnings}"
+        );
+        let address = format!("/v1/namespaces/{namespace}/configmaps/a");
+        if is_skipped {
+            fleet
+                .hub
+                .has_event("ConfigMap", "NamespaceSkipped", namespace)
+                .await;
+            assert_eq!(fleet.m[0].get(&address).await, Value::Null);
+        } else {
+            fleet.members[0].take_away(&fleet.hub.path(&format!("/v1/namespaces/{namespace}")));
+            fleet.m[0].gets(&address).await;
+        }
+    }
+    fleet
+        .hub
+        .has_event("Deployment", "NoPolicy", "runs in no cluster")
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn skipping_a_namespace_releases_what_was_placed_from_it() {
+    let mut fleet = Fleet::start(1).await;
+    fleet.place("v1/ConfigMap", "m1", "", "").await;
+    fleet.hub.run("create configmap a").await;
+    fleet.m[0].gets("v1/configmaps/a").await;
+    fleet
+        .control_plane
+        .start_again_with("--skipped-propagating-namespaces=evenkeel-test-.*")
+        .await;
+    fleet.m[0].keeps_released("v1/configmaps/a").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_override_never_reaches_another_object() {
+    let fleet = Fleet::start(1).await;
+    let plain = override_policy(
+        "OverridePolicy",
+        "plain",
+        "/metadata/namespace",
+        &json!("kube-system"),
+    );
+    let printed = fleet.hub.try_with("apply -f -", &plain).await;
+    assert!(
+        printed
+            .stderr
+            .contains("spec.overrideRules[0].overriders.plaintext[0].path"),
+        "{printed:?}"
+    );
+    fleet.place("v1/ConfigMap", "m1", "", "").await;
+    fleet
+        .hub
+        .run("create configmap victim --from-literal=owner=victim")
+        .await;
+    fleet.m[0].gets("v1/configmaps/victim").await;
+    for (kind, name, path, value, expected) in [
+        (
+            "OverridePolicy",
+            "a",
+            "/metadata",
+            json!({"name": "$NS", "namespace": "kube-system"}),
+            "the object's namespace",
+        ),
+        (
+            "OverridePolicy",
+            "b",
+            "/metadata",
+            json!({"name": "victim", "namespace": "$NS"}),
+            "the object's name,",
+        ),
+        (
+            "OverridePolicy",
+            "c",
+            "/apiVersion",
+            json!("example.test/v1"),
+            "the object's API group",
+        ),
+        (
+            "ClusterOverridePolicy",
+            "d",
+            "/metadata/name",
+            json!("victim"),
+            "belongs to the Work victim-",
+        ),
+    ] {
+        fleet
+            .hub
+            .apply(&override_policy(kind, name, path, &value))
+            .await;
+        fleet
+            .hub
+            .run(&format!(
+                "create configmap {name} --from-literal=owner={name}"
+            ))
+            .await;
+        fleet
+            .hub
+            .mentions(&binding(&format!("{name}-configmap")), expected)
+            .await;
+        fleet
+            .hub
+            .has_event("ConfigMap", "ApplyFailed", expected)
+            .await;
+    }
+    assert_eq!(
+        fleet.m[0]
+            .field("v1/configmaps/victim", "/data/owner")
+            .await,
+        "victim"
+    );
+    assert_eq!(
+        fleet.m[0]
+            .get("/v1/namespaces/kube-system/configmaps/$NS")
+            .await,
+        Value::Null
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_override_arrives_and_a_work_that_cannot_be_stored_is_reported() {
+    let fleet = Fleet::start(1).await;
+    let large = json!("y".repeat(300_000));
+    fleet
+        .hub
+        .run_with(
+            "create -f -",
+            &override_policy("OverridePolicy", "large", "/data/v", &large),
+        )
+        .await;
+    fleet
+        .hub
+        .run("create configmap large --from-literal=v=x")
+        .await;
+    fleet.place("v1/ConfigMap", "m1", "", "").await;
+    fleet.m[0]
+        .becomes("v1/configmaps/large", "/data/v", large)
+        .await;
+
+    // The template and the policy each fit the limit on nesting, and the Work, which nests the result, does not.
+    let deep = override_policy("OverridePolicy", "deep", &"/a".repeat(110), &json!(1));
+    fleet.hub.run_with("create -f -", &deep).await;
+    fleet.hub.run("create configmap deep").await;
+    let message = fleet
+        .hub
+        .has_condition(&binding("deep-configmap"), "FullyApplied", "False")
+        .await;
+    assert!(message.contains("m1"), "{message}");
+    fleet
+        .hub
+        .until(&binding("deep-configmap"), "it names a cause", |binding| {
+            !binding.to_string().contains(" yet")
+        })
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lazy_policy_waits_for_an_edit_of_the_template() {
+    const MAP: &str = "v1/configmaps/a";
+    let fleet = Fleet::start(2).await;
+    let lazy = "activationPreference: Lazy";
+    fleet.hub.run("create configmap a").await;
+    fleet.place("v1/ConfigMap", "m1", "", lazy).await;
+    fleet.hub.run("create configmap later").await;
+    fleet.m[0].gets("v1/configmaps/later").await;
+    fleet
+        .hub
+        .has_event("ConfigMap", "AwaitingActivation", "is Lazy")
+        .await;
+    assert_eq!(fleet.m[0].get(MAP).await, Value::Null);
+    fleet.hub.patch(MAP, json!({"data": {"k": "1"}})).await;
+    fleet.m[0].gets(MAP).await;
+
+    fleet.place("v1/ConfigMap", "m2", "", lazy).await;
+    fleet.m[1].stays(MAP, "", Value::Null).await;
+    fleet.hub.patch(MAP, json!({"data": {"k": "2"}})).await;
+    fleet.m[1].gets(MAP).await;
+
+    fleet.hub.apply(&deployment("", APP)).await;
+    fleet
+        .hub
+        .apply(&policy(
+            "PropagationPolicy",
+            "eager",
+            "apps/v1/Deployment",
+            "m1",
+            "",
+            "",
+        ))
+        .await;
+    fleet.m[0].gets(WEB).await;
+    let preempting = policy(
+        "PropagationPolicy",
+        "q",
+        "apps/v1/Deployment",
+        "m2",
+        "",
+        &format!("{lazy}, priority: 9, preemption: Always"),
+    );
+    fleet
+        .hub
+        .apply(&preempting.replace("'Deployment'", "Deployment, name: web"))
+        .await;
+    fleet
+        .hub
+        .becomes(
+            &binding("web-deployment"),
+            "/metadata/annotations/propagationpolicy.karmada.io~1name",
+            "q",
+        )
+        .await;
+    fleet.m[1].stays(WEB, "", Value::Null).await;
+    fleet.hub.run("label deployment web edit=one").await;
+    fleet.m[1].gets(WEB).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn of_works_that_create_one_object_at_once_only_one_is_applied() {
+    let mut fleet = Fleet::start(1).await;
+    fleet.agents[0].kill();
+    fleet.hub.apply(&renaming("v1", "ConfigMap")).await;
+    fleet.place("v1/ConfigMap", "m1", "", "").await;
+    for name in ["a", "b", "c"] {
+        fleet
+            .hub
+            .run(&format!(
+                "create configmap {name} --from-literal=owner={name}"
+            ))
+            .await;
+        fleet.hub.gets(&binding(&format!("{name}-configmap"))).await;
+    }
+    // The index of Works is rebuilt from the store, and the agent gets all Works together.
+    fleet.control_plane.start_again().await;
+    fleet.agents[0].start_again();
+    fleet.m[0].gets("v1/configmaps/renamed").await;
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    let owner = fleet.m[0]
+        .field("v1/configmaps/renamed", "/data/owner")
+        .await;
+    for name in ["a", "b", "c"] {
+        let address = binding(&format!("{name}-configmap"));
+        if owner == name {
+            fleet
+                .hub
+                .has_condition(&address, "FullyApplied", "True")
+                .await;
+        } else {
+            fleet.hub.mentions(&address, "belongs to the Work").await;
+        }
+    }
+}

@@ -1,0 +1,431 @@
+//! Every kind arrives as `kubectl apply` would have made it, and comes to rest.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use evenkeel_control_plane::propagation::template::{group_of, is_template_kind};
+use evenkeel_tests::harness::{Target, eventually};
+use serde_json::{Value, json};
+
+use super::fixture::{Fleet, SETTLES, Side, WEB, binding, condition, deployment, policy};
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Step {
+    Delivered,
+    Edited,
+    FieldsRemoved,
+}
+
+fn objects(step: Step) -> Vec<Value> {
+    let is_in = |line: &&str| {
+        !(line.ends_with("# added") && step == Step::Delivered
+            || line.ends_with("# removed") && step == Step::FieldsRemoved)
+    };
+    let text = include_str!("kinds.yaml")
+        .lines()
+        .filter(is_in)
+        .collect::<Vec<_>>()
+        .join("\n");
+    let documents = text.split("\n---\n").map(|document| {
+        let mut object: Value = serde_saphyr::from_str(document).unwrap();
+        let labels = &mut object["metadata"]["labels"];
+        labels["round"] = json!("trip");
+        for (label, absent_in) in [("added", Step::Delivered), ("removed", Step::FieldsRemoved)] {
+            if step != absent_in {
+                labels[label] = json!("yes");
+            }
+        }
+        object
+    });
+    documents.collect()
+}
+
+fn manifests(objects: &[Value]) -> String {
+    objects
+        .iter()
+        .map(Value::to_string)
+        .collect::<Vec<_>>()
+        .join("\n---\n")
+}
+
+/// Returns `API_VERSION/KIND`, the plural and the scope of the built-in kinds that a server can store and that are templates.
+async fn template_kinds(client: kube::Client) -> Vec<(String, String, bool)> {
+    let discovery = kube::Discovery::new(client).run_aggregated().await.unwrap();
+    let kinds = discovery
+        .groups()
+        .flat_map(kube::discovery::ApiGroup::recommended_resources);
+    kinds
+        .filter(|(kind, able)| {
+            let is_built_in = !kind.group.contains('.') || kind.group.ends_with(".k8s.io");
+            is_built_in
+                && able.supports_operation("patch")
+                && is_template_kind(group_of(&kind.api_version), &kind.kind)
+        })
+        .map(|(kind, able)| {
+            (
+                format!("{}/{}", kind.api_version, kind.kind),
+                kind.plural,
+                able.scope == kube::discovery::Scope::Namespaced,
+            )
+        })
+        .collect()
+}
+
+/// Returns an object without what differs between two clusters, and without the marks of kubectl and the agent.
+fn comparable(mut object: Value) -> Value {
+    fn strip(value: &mut Value) {
+        const LOCAL: [&str; 12] = [
+            "status",
+            "uid",
+            "resourceVersion",
+            "generation",
+            "creationTimestamp",
+            "managedFields",
+            "clusterIP",
+            "clusterIPs",
+            "nodePort",
+            "nodeName",
+            "deployment.kubernetes.io/revision",
+            "kubectl.kubernetes.io/last-applied-configuration",
+        ];
+        match value {
+            Value::Object(fields) => {
+                let is_mark = |key: &str| {
+                    ["karmada.io/", "evenkeel.io/", "controller-uid"]
+                        .iter()
+                        .any(|mark| key.contains(mark))
+                };
+                fields.retain(|key, value| {
+                    strip(value);
+                    !LOCAL.contains(&key.as_str()) && !is_mark(key) && *value != json!({})
+                });
+            }
+            Value::Array(items) => items.iter_mut().for_each(strip),
+            _ => {}
+        }
+    }
+    strip(&mut object);
+    object
+}
+
+async fn read(side: &Side, addresses: &[String]) -> Vec<Value> {
+    futures::future::join_all(addresses.iter().map(|address| side.get(address))).await
+}
+
+/// Waits until no object changes for two seconds, and returns their resourceVersions.
+async fn at_rest(side: &Side, addresses: &[String]) -> Vec<Value> {
+    let versions = async || -> Vec<Value> {
+        let objects = read(side, addresses).await;
+        objects
+            .iter()
+            .map(|object| object["metadata"]["resourceVersion"].clone())
+            .collect()
+    };
+    eventually("writes stop", SETTLES, async || {
+        let before = versions().await;
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        let after = versions().await;
+        let written = addresses
+            .iter()
+            .zip(before.iter().zip(&after))
+            .filter(|(_, (before, after))| before != after);
+        let written: Vec<_> = written.map(|(address, _)| address).collect();
+        written
+            .is_empty()
+            .then_some(after)
+            .ok_or(format!("{written:?}"))
+    })
+    .await
+}
+
+/// The second member has no agent, and gets the same manifests from kubectl.
+#[tokio::test(flavor = "multi_thread")]
+async fn every_built_in_kind_makes_the_round_trip() {
+    let mut fleet = Fleet::start(1).await;
+    let other = Target::real("twin", 1).await;
+    let twin = Side::of(&other, &fleet.members[0].namespace);
+    other.look_after(&fleet.members[0].namespace);
+    twin.run("create namespace $NS").await;
+
+    let served = template_kinds(fleet.members[0].client.clone()).await;
+    let mut kinds = template_kinds(fleet.control_plane.client().await).await;
+    kinds.retain(|kind| served.contains(kind));
+    let kind_of = |object: &Value| {
+        format!(
+            "{}/{}",
+            object["apiVersion"].as_str().unwrap(),
+            object["kind"].as_str().unwrap()
+        )
+    };
+    let covered: BTreeSet<_> = objects(Step::Delivered).iter().map(kind_of).collect();
+    assert_eq!(
+        covered,
+        kinds.iter().map(|(kind, ..)| kind.clone()).collect()
+    );
+    let address = |object: &Value| {
+        let (_, plural, namespaced) = kinds
+            .iter()
+            .find(|(kind, ..)| *kind == kind_of(object))
+            .unwrap();
+        let [version, name] =
+            [&object["apiVersion"], &object["metadata"]["name"]].map(|text| text.as_str().unwrap());
+        format!(
+            "{}{version}/{plural}/{name}",
+            if *namespaced { "" } else { "/" }
+        )
+    };
+    let addresses: Vec<String> = objects(Step::Delivered).iter().map(address).collect();
+    for address in addresses.iter().filter(|address| address.starts_with('/')) {
+        fleet.members[0].take_away(&twin.path(address));
+        other.take_away(&twin.path(address));
+    }
+    let kinds = covered.into_iter().collect::<Vec<_>>().join(" ");
+    let everything = policy("ClusterPropagationPolicy", "p", &kinds, "m1", "", "");
+    fleet
+        .hub
+        .apply(&everything.replace("'}", "', labelSelector: {matchLabels: {round: trip}}}"))
+        .await;
+
+    for step in [Step::Delivered, Step::Edited, Step::FieldsRemoved] {
+        let manifests = manifests(&objects(step));
+        twin.until("v1/serviceaccounts/default", "it exists", |account| {
+            !account.is_null()
+        })
+        .await;
+        tokio::join!(fleet.hub.apply(&manifests), twin.apply(&manifests));
+        eventually(
+            &format!("{step:?}: the members are alike"),
+            SETTLES,
+            async || {
+                let (placed, applied) =
+                    tokio::join!(read(&fleet.m[0], &addresses), read(&twin, &addresses));
+                let pairs = placed
+                    .into_iter()
+                    .map(comparable)
+                    .zip(applied.into_iter().map(comparable));
+                let differences = pairs.filter(|(placed, applied)| placed != applied);
+                let differences: Vec<_> = differences
+                    .map(|(placed, applied)| format!("\nplaced  {placed}\napplied {applied}"))
+                    .collect();
+                differences
+                    .is_empty()
+                    .then_some(())
+                    .ok_or(differences.concat())
+            },
+        )
+        .await;
+        all_applied(&fleet).await;
+        // The member's controller may take 15 s to bind the claim, and its writes would look like the agent's.
+        fleet.m[0]
+            .becomes("v1/persistentvolumeclaims/x", "/status/phase", "Bound")
+            .await;
+        let before = at_rest(&fleet.m[0], &addresses).await;
+        if step == Step::Delivered {
+            fleet.hub.apply(&manifests).await;
+            fleet.agents[0].start_again();
+            eventually(
+                "the agent has applied everything again",
+                SETTLES,
+                async || {
+                    let (_, metrics) = fleet.agents[0].health("/metrics").await?;
+                    let placed = metrics
+                        .lines()
+                        .find(|line| !line.starts_with('#') && line.contains("placed_objects"));
+                    // The namespace is placed too.
+                    let is_done = placed
+                        .is_some_and(|line| line.ends_with(&format!(" {}", addresses.len() + 1)));
+                    is_done.then_some(()).ok_or(format!("{placed:?}"))
+                },
+            )
+            .await;
+            all_applied(&fleet).await;
+            assert_eq!(
+                at_rest(&fleet.m[0], &addresses).await,
+                before,
+                "a restart of the agent writes nothing"
+            );
+        }
+    }
+
+    // Kubernetes' aggregation controller recreates a role that is deleted while one of its parts changes.
+    fleet.hub.run("delete clusterrole $NS-aggregated").await;
+    fleet.m[0]
+        .loses("/rbac.authorization.k8s.io/v1/clusterroles/$NS-aggregated")
+        .await;
+    fleet
+        .hub
+        .run_with(
+            "delete --wait=false --ignore-not-found -f -",
+            &manifests(&objects(Step::FieldsRemoved)),
+        )
+        .await;
+    for address in &addresses {
+        fleet.m[0].loses(address).await;
+    }
+}
+
+async fn all_applied(fleet: &Fleet) {
+    for bindings in [
+        "work.karmada.io/v1alpha2/resourcebindings",
+        "/work.karmada.io/v1alpha2/clusterresourcebindings",
+    ] {
+        eventually("all bindings are fully applied", SETTLES, async || {
+            let list = fleet.hub.get(bindings).await;
+            let conditions = list["items"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|one| condition(one, "FullyApplied"));
+            let failed: Vec<_> = conditions.filter(|one| one["status"] != "True").collect();
+            failed.is_empty().then_some(()).ok_or(format!("{failed:?}"))
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn duplicate_keys_arrive_and_can_be_edited() {
+    let mut fleet = Fleet::start(1).await;
+    fleet.place("apps/v1/Deployment", "m1", "", "").await;
+    let variables = |values: &[&str]| {
+        json!(
+            values
+                .iter()
+                .map(|value| json!({"name": "LEVEL", "value": value}))
+                .collect::<Vec<_>>()
+        )
+    };
+    let ports = "ports: [{name: http, containerPort: 80}, {name: metrics, containerPort: 80}]";
+    let steps = [
+        (&["a", "b"][..], ports),
+        (&["a", "c", "d"], ports),
+        (&["a", "c"], ""),
+        (&["e"], ""),
+        (&["e", "f"], ""),
+    ];
+    for (generation, (values, ports)) in (1..).zip(steps) {
+        let pod = format!(
+            "containers: [{{name: app, image: app, env: {}, {ports}}}]",
+            variables(values)
+        );
+        let spec = if ports.is_empty() {
+            ""
+        } else {
+            "minReadySeconds: 1"
+        };
+        let verb = if generation == 1 { "create" } else { "replace" };
+        fleet
+            .hub
+            .run_with(&format!("{verb} -f -"), &deployment(spec, &pod))
+            .await;
+        fleet.m[0]
+            .becomes(
+                WEB,
+                "/spec/template/spec/containers/0/env",
+                variables(values),
+            )
+            .await;
+        let placed = fleet.m[0].get(WEB).await;
+        let container = &placed["spec"]["template"]["spec"]["containers"][0];
+        assert_eq!(
+            container["ports"].as_array().map(Vec::len),
+            (!ports.is_empty()).then_some(2)
+        );
+        assert_eq!(placed["spec"]["minReadySeconds"].is_null(), spec.is_empty());
+        assert_eq!(
+            placed["metadata"]["generation"], generation,
+            "each edit is one write"
+        );
+    }
+    fleet
+        .hub
+        .becomes(WEB, "/status/observedGeneration", 5)
+        .await;
+    fleet.agents[0].start_again();
+    fleet.m[0].stays(WEB, "/metadata/generation", 5).await;
+    fleet
+        .hub
+        .has_condition(&binding("web-deployment"), "FullyApplied", "True")
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_largest_objects_that_kubernetes_accepts_arrive() {
+    let fleet = Fleet::start(1).await;
+    fleet.place("v1/ConfigMap", "m1", "", "").await;
+    let map = |name: &str, field: &str, value: &str| {
+        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, field: {"d": value}}).to_string()
+    };
+    let blob = BASE64_STANDARD.encode(vec![7; 1 << 20]);
+    fleet
+        .hub
+        .run_with("create -f -", &map("binary", "binaryData", &blob))
+        .await;
+    let over = map(
+        "over",
+        "binaryData",
+        &BASE64_STANDARD.encode(vec![7; (1 << 20) + 1]),
+    );
+    assert!(
+        fleet
+            .hub
+            .try_with("create -f -", &over)
+            .await
+            .stderr
+            .contains("1048576")
+    );
+    // kubectl's annotation only just fits.
+    fleet
+        .hub
+        .apply(&map("applied", "data", &"x".repeat(261_700)))
+        .await;
+    assert!(fleet.m[0].gets("v1/configmaps/binary").await["binaryData"]["d"] == blob);
+    fleet.m[0].gets("v1/configmaps/applied").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cel_cost_is_judged_as_kubernetes_judges_it() {
+    let fleet = Fleet::start(1).await;
+    let rule = |rule: &str| format!("x-kubernetes-validations: [{{rule: \"{rule}\"}}]");
+    let pair = "type: object, properties: {a: {type: string, maxLength: 253}, b: {type: string}}";
+    let list = |bound: &str, items: &str| format!("type: array, {bound} items: {{{items}}}");
+    let unique = rule("self.all(x, self.exists_one(y, x.a == y.a))");
+    let pattern = rule("self.b.matches('^[a-z]+$')");
+    for (schema, is_accepted) in [
+        (
+            list(
+                "",
+                &list(
+                    "",
+                    &format!("{pair}, {}", rule("!has(self.a) || has(self.b)")),
+                ),
+            ),
+            true,
+        ),
+        (format!("{}, {unique}", list("maxItems: 64,", pair)), true),
+        (format!("{}, {unique}", list("maxItems: 290,", pair)), true),
+        (format!("{}, {unique}", list("maxItems: 310,", pair)), false),
+        (format!("{}, {unique}", list("", pair)), false),
+        (list("maxItems: 15,", &format!("{pair}, {pattern}")), true),
+        (list("maxItems: 16,", &format!("{pair}, {pattern}")), false),
+    ] {
+        let crd = super::fixture::widget_crd(&format!("x: {{{schema}}}"));
+        for side in [&fleet.m[0], &fleet.hub] {
+            let printed = side
+                .try_with("create --dry-run=server --validate=false -f -", &crd)
+                .await;
+            assert_eq!(
+                printed.code == Some(0),
+                is_accepted,
+                "{schema}: {}",
+                printed.stderr
+            );
+            assert_eq!(
+                printed
+                    .stderr
+                    .contains("estimated rule cost exceeds budget"),
+                !is_accepted
+            );
+        }
+    }
+}

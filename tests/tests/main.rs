@@ -1,0 +1,5 @@
+//! The integration tests of this crate, in one binary: linking is most of what a test binary costs.
+
+mod e2e;
+mod fuzz;
+mod hosted;
