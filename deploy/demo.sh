@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Evenkeel on this machine: a control plane, three simulated member clusters in two regions, an agent for each, a
-# Deployment that goes where a policy sends it, and a hosted cluster in a simulated cloud. Needs cargo, and installs
-# a C compiler and kubectl where they are missing.
+# Evenkeel on this machine: a control plane, three member clusters with an agent each, a Deployment that is spread over
+# their zones and fails over when a cluster dies, and a hosted cluster in a simulated cloud. Needs cargo, and installs a C
+# compiler, kubectl and Kubernetes where they are needed and missing.
 set -euo pipefail
 
 usage() {
@@ -9,6 +9,7 @@ usage() {
 usage: deploy/demo.sh [flags]
 
   --once             run through, check what is shown, and exit with 0 or 1
+  --real-members     start real Kubernetes control planes, with fake kubelets, instead of simulated clusters
   --data-dir DIR     keep the control plane's data in DIR (default: a temporary folder, removed at the end)
   --port PORT        where the control plane serves (default: a free one)
   --profile NAME     release (default) or dev: how to build
@@ -20,11 +21,12 @@ usage: deploy/demo.sh [flags]
 USAGE
 }
 
-once=false data_dir= port= profile=release bin= kubeconfig= image=registry.k8s.io/pause:3.10
+once=false real=false data_dir='' port='' profile=release bin='' kubeconfig='' image=registry.k8s.io/pause:3.10
 contexts=()
 while [ $# -gt 0 ]; do
     case $1 in
         --once) once=true ;;
+        --real-members) real=true ;;
         --data-dir | --port | --profile | --bin-dir | --kubeconfig | --context | --image)
             [ $# -ge 2 ] || { echo "demo.sh: $1 needs a value" >&2; exit 2; }
             case $1 in
@@ -52,11 +54,16 @@ if [ -n "$kubeconfig" ] && [ ${#contexts[@]} = 0 ]; then
     echo "demo.sh: --kubeconfig needs at least one --context" >&2
     exit 2
 fi
+if $real && [ -n "$kubeconfig" ]; then
+    echo "demo.sh: --real-members starts its own clusters, and cannot be combined with --kubeconfig" >&2
+    exit 2
+fi
 
 cd "$(dirname "$0")/.."
 source deploy/packages.sh
 [ -n "$bin" ] || need_compilers
 need_kubectl || { echo "demo.sh: missing kubectl: see https://kubernetes.io/docs/tasks/tools/" >&2; exit 1; }
+! $real || need_kubernetes || { echo "demo.sh: --real-members needs etcd and Kubernetes' servers" >&2; exit 1; }
 
 work=$(mktemp -d "${TMPDIR:-/tmp}/evenkeel-demo.XXXXXX")
 data_dir=${data_dir:-$work/data}
@@ -154,6 +161,18 @@ ends_namespaces() { [ -n "$(member "$1" get serviceaccount default -n shop --ign
 has_nodes() { member "$1" get nodes -o "jsonpath={.items[*].status.conditions[?(@.type==\"Ready\")].status}" | grep -q True; }
 told() { hub get events -A --field-selector "involvedObject.kind=Cluster,involvedObject.name=$1,reason=$2" -o name | grep -q .; }
 aggregated() { [ "$(hub get resourcebinding web-deployment -n shop -o "jsonpath={.status.aggregatedStatus[?(@.applied==true)].clusterName}" | wc -w)" = "$1" ]; }
+# zones CLUSTER…: prints how many ready pods of web each zone of these clusters has.
+zones() {
+    local name
+    for name; do
+        awk -v cluster="$name" 'NR == FNR { zone[$1] = $2; next } $2 == "True" { print cluster, zone[$1] }' \
+            <(member "$name" get nodes -o 'jsonpath={range .items[*]}{.metadata.name} {.metadata.labels.topology\.kubernetes\.io/zone}{"\n"}{end}') \
+            <(member "$name" get pods -n shop -o 'jsonpath={range .items[*]}{.spec.nodeName} {.status.conditions[?(@.type=="Ready")].status}{"\n"}{end}')
+    done | sort | uniq -c | awk '{ printf "%-12s %-14s %d pods\n", $2, $3, $1 }'
+}
+# spread PODS CLUSTER…: succeeds when both zones of each of these clusters have that many.
+spread() { [ "$(zones "${@:2}" | grep -c " $1 pods$")" = $((($# - 1) * 2)) ]; }
+settled() { [ "$(hub get resourcebinding web-deployment -n shop -o "jsonpath={.status.aggregatedStatus[?(@.health==\"Healthy\")].clusterName}" | wc -w)" = "$1" ]; }
 
 if [ -z "$bin" ]; then
     say "Building ($profile)"
@@ -163,6 +182,8 @@ fi
 
 # Judged faster than by default, so that the demo need not be waited for.
 hub_timings=(--cluster-monitor-period=1s --cluster-monitor-grace-period=8s)
+# Clusters of your own keep their workload when the demo stops an agent.
+[ -n "$kubeconfig" ] || hub_timings+=(--failover --failover-toleration=3s)
 agent_timings=(--cluster-status-update-frequency=2s --probe-timeout=1s --cluster-lease-duration=8s
     --cluster-failure-threshold=4s --cluster-success-threshold=4s --cluster-monitor-grace-period=8s)
 
@@ -198,15 +219,20 @@ if [ -n "$kubeconfig" ]; then
         clusters+=("$name")
     done
 else
-    say "Starting three simulated clusters in two regions"
-    for place in paris-1:eu-west-3 paris-2:eu-west-3 ohio-1:us-east-2; do
-        name=${place%%:*}
-        start "member-$name" "$bin/simulate" member --name "$name" --regions "${place##*:}" --nodes 6 --kubeconfig "$work/$name.kubeconfig"
+    form=simulated member_flags=()
+    ! $real || form=real member_flags=(--real)
+    say "Starting three $form clusters in three regions"
+    for place in paris:eu-west-3 frankfurt:eu-central-1 ohio:us-east-2; do
+        name=${place%%:*} region=${place##*:}
+        start "member-$name" "$bin/simulate" member "${member_flags[@]}" --name "$name" --regions "$region" --zones 2 --nodes 4 \
+            --kubeconfig "$work/$name.kubeconfig" --agent-kubeconfig "$work/$name-agent.kubeconfig"
         clusters+=("$name")
-        places[$name]="--cluster-provider=simulated --cluster-region=${place##*:} --cluster-zones=${place##*:}a"
+        places[$name]="--cluster-provider=local --cluster-region=$region --cluster-zones=${region}a,${region}b"
     done
 fi
 for name in "${clusters[@]}"; do
+    [ -z "$kubeconfig" ] || cp "$work/$name.kubeconfig" "$work/$name-agent.kubeconfig"
+    await 240 "$name starts" test -s "$work/$name-agent.kubeconfig"
     await 30 "$name answers" member "$name" get --raw /readyz
 done
 
@@ -214,7 +240,7 @@ declare -A joins=()
 start_agent() {
     local words
     read -r -a words <<<"${joins[$1]} ${places[$1]:-}"
-    start "agent-$1" "$bin/evenkeel-agent" "${words[@]}" --kubeconfig "$work/$1.kubeconfig" --identity-dir "$work/identity-$1" \
+    start "agent-$1" "$bin/evenkeel-agent" "${words[@]}" --kubeconfig "$work/$1-agent.kubeconfig" --identity-dir "$work/identity-$1" \
         --health-bind "127.0.0.1:$(free_port)" "${agent_timings[@]}"
 }
 
@@ -231,7 +257,15 @@ for name in "${clusters[@]}"; do
 done
 show hub get clusters -o wide
 
-say "A Deployment, and a policy that sends it to ${#clusters[@]} cluster(s)"
+if [ -n "$kubeconfig" ]; then
+    # Nothing is known about the zones of these clusters.
+    say "A Deployment, and a policy that sends it to ${#clusters[@]} cluster(s)"
+    replicas=2 constraints='' inherit=false
+else
+    say "A Deployment of 12 replicas, and a policy that spreads them over the zones of all clusters"
+    replicas=12 inherit=true
+    constraints='{maxSkew: 1, topologyKey: topology.kubernetes.io/zone, whenUnsatisfiable: DoNotSchedule, labelSelector: {matchLabels: {app: web}}}'
+fi
 for name in "${clusters[@]}"; do
     [ -n "$(member "$name" get namespace shop --ignore-not-found -o name)" ] || made[$name]=yes
 done
@@ -245,13 +279,14 @@ metadata:
   namespace: shop
   labels: {app: web}
 spec:
-  replicas: 2
+  replicas: $replicas
   selector:
     matchLabels: {app: web}
   template:
     metadata:
       labels: {app: web}
     spec:
+      topologySpreadConstraints: [$constraints]
       containers:
       - name: web
         image: $image
@@ -267,10 +302,12 @@ spec:
     kind: Deployment
     name: web
   placement:
+    inheritTopologySpreadConstraints: $inherit
     clusterAffinity:
       clusterNames: [$(IFS=,; printf '%s' "${clusters[*]}")]
 MANIFESTS
 for name in "${clusters[@]}"; do
+    [ -n "$kubeconfig" ] || break
     await 60 "web arrives in $name" arrived "$name"
     if has_nodes "$name"; then
         await 120 "web runs in $name (image $image; another one: --image)" runs "$name"
@@ -278,15 +315,17 @@ for name in "${clusters[@]}"; do
         echo "web is in $name, and nothing runs there: the cluster has no node that is Ready."
     fi
 done
+if [ -z "$kubeconfig" ]; then
+    await 120 "two pods run in every zone" spread 2 "${clusters[@]}"
+    await 30 "all clusters report web as healthy" settled 3
+fi
 await 30 "the status is back" aggregated ${#clusters[@]}
 
 say "Where it went, and what came back"
 show hub get deployments,resourcebindings -n shop
 show hub get works -A
-for name in "${clusters[@]}"; do
-    say "Pods in $name"
-    show member "$name" get pods -n shop -o wide
-done
+say "Ready pods by cluster and zone"
+zones "${clusters[@]}"
 
 say "A cluster in GKE, as a simulated cloud has it"
 hub apply -f - <<MANIFESTS
@@ -335,6 +374,13 @@ await 10 "the event of it" told "$last" ClusterStatusUnknown
 show hub get clusters
 echo "Unknown $stopped s after the agent was stopped (by default it would be 40 to 50 s)."
 show hub get events -A --field-selector "involvedObject.kind=Cluster,involvedObject.name=$last"
+if [ -z "$kubeconfig" ]; then
+    say "Failover: its replicas move to the other zones"
+    await 120 "three pods run in every remaining zone" spread 3 "${clusters[@]:0:2}"
+    await 30 "the other clusters report web as healthy" settled 2
+    zones "${clusters[@]:0:2}"
+    show hub get events -n shop --field-selector involvedObject.kind=Deployment
+fi
 
 say "Starting it again"
 start_agent "$last"
@@ -354,7 +400,7 @@ Everything stays up until Ctrl-C. Try, in another terminal:
   export KUBECONFIG=$data_dir/admin.kubeconfig$path
   kubectl get clusters -w
   kubectl describe cluster $last
-  kubectl scale deployment web -n shop --replicas=5
+  kubectl scale deployment web -n shop --replicas=18
   kubectl describe hostedcluster lisbon
   kubectl get works -A
   kubectl --kubeconfig $work/$last.kubeconfig get pods -A
