@@ -3,7 +3,7 @@
 #
 #   ./tests/run.sh            format, lints, licences, unit, property and end-to-end tests, and the demo; CI runs this
 #   ./tests/run.sh --full     also moto, libFuzzer, long schedule runs, and the demo on real members
-#   ./tests/run.sh STAGE…     some stages: format licences build clients test lint demo; moto fuzz schedules real-demo
+#   ./tests/run.sh STAGE…     some stages: format licences build clients test demo lint; moto fuzz schedules real-demo
 #
 # A test that cannot run on this machine is listed as skipped. With CI=true a missing program fails the run.
 set -euo pipefail
@@ -183,7 +183,12 @@ counted() {
     [ "$code" = 0 ] || { [ "$failures" != 0 ] && [ "$failures" = ${#skips[@]} ]; }
 }
 
+# The stage "schedules" runs these tests, and the stage "test" does not.
+long=(hosted::crash::every_step_of_every_operation hosted::load::two_thousand)
+
 run_tests() {
+    local name skip=()
+    for name in "${long[@]}"; do skip+=(--skip "$name"); done
     build
     counted cargo test --locked --workspace --doc
     start_members
@@ -192,15 +197,17 @@ run_tests() {
         cargo metadata --locked --format-version 1 >"$work/cargo.json"
         cargo nextest list --locked --workspace --list-type binaries-only --message-format json >"$work/binaries.json"
         [[ " ${chosen[*]} " != *" lint "* ]] || start_linter
-        counted cargo nextest run --cargo-metadata "$work/cargo.json" --binaries-metadata "$work/binaries.json"
+        counted cargo nextest run --cargo-metadata "$work/cargo.json" --binaries-metadata "$work/binaries.json" \
+            -- "${skip[@]}"
     else
-        counted cargo test --locked --workspace --tests --no-fail-fast -- --test-threads=3
+        counted cargo test --locked --workspace --tests --no-fail-fast -- --test-threads=3 "${skip[@]}"
     fi
     stop_members
 }
 
 schedules() {
     EVENKEEL_SCHEDULES=5000 counted cargo test --locked --workspace --test integration -- failover::schedules:: model::
+    counted cargo test --locked --workspace --test integration -- "${long[@]}"
 }
 
 # The loop over an emulator of EKS that others wrote, in a folder of its own. Its version is the one whose answers are
@@ -254,7 +261,8 @@ fuzz_one() {
 
 demo() {
     command -v kubectl >/dev/null || { skip_stage kubectl; return; }
-    build
+    # While the linter runs, the programs are built, and cargo would wait for its lock.
+    [ -n "$linter" ] || build
     ./deploy/demo.sh --once --bin-dir "$target/debug" "$@"
 }
 
@@ -273,7 +281,7 @@ stage() {
     times+=($((SECONDS - start)))
 }
 
-default=(format licences build clients test lint demo)
+default=(format licences build clients test demo lint)
 all=("${default[@]}" real-demo moto schedules fuzz)
 case $* in
     "") chosen=("${default[@]}") ;;
