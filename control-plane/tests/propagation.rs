@@ -890,6 +890,33 @@ fn a_divided_job_is_completed_in_parts() {
     }
 }
 
+/// An agent of 0.1.0 can apply a Job only once, so an upgrade must not rewrite the Work of a Job that runs.
+#[test]
+fn a_job_keeps_a_manifest_that_differs_only_in_pruned_fields() {
+    let mut serving = (*cluster("a", true, false)).clone();
+    serving.apis = Arc::new([("batch/v1".to_owned(), "Job".to_owned())].into());
+    let mut world = World {
+        template: Some(json!({
+            "apiVersion": "batch/v1", "kind": "Job",
+            "metadata": {"name": "web", "namespace": "shop", "uid": "t-1", "generation": 1},
+            "spec": {"parallelism": 1, "template": {}},
+        })),
+        claim: Some(claim(&json!({}))),
+        fleet: vec![Arc::new(serving)],
+        ..World::default()
+    };
+    world.settle();
+    let manifest = &mut world.works.get_mut("a").unwrap().spec.workload.manifests[0];
+    manifest["spec"]["selector"] = json!({"matchLabels": {}});
+    let released = manifest.clone();
+    world.settle();
+    assert_eq!(world.works["a"].spec.workload.manifests[0], released);
+
+    world.template.as_mut().unwrap()["spec"]["suspend"] = json!(true);
+    world.settle();
+    assert_eq!(copies(&world)[0].1["suspend"], true);
+}
+
 /// Members refuse another number of completions: with one cluster replaced, the Jobs of the others failed to apply.
 #[test]
 fn a_job_that_moves_leaves_the_completions_of_the_others_alone() {

@@ -443,7 +443,7 @@ async fn a_member_that_falls_silent_is_left_for_another_one() {
     etcd.endpoints = endpoints.map(|at| format!("http://{at}")).collect();
     let store = open(&etcd, &options()).await;
     let leadership = store.campaign("me").await;
-    // It uses one of them.
+    // The store uses one of the members. Only that one may fail: two failures in a row outlast the leader's lease.
     for (number, member) in members.iter().enumerate() {
         member.set_silent(true);
         let begun = tokio::time::Instant::now();
@@ -457,8 +457,12 @@ async fn a_member_that_falls_silent_is_left_for_another_one() {
             let passed = begun.elapsed();
             assert!(passed < Duration::from_secs(4), "{number}: {passed:?}");
         }
+        if begun.elapsed() >= Duration::from_millis(500) {
+            return;
+        }
         member.set_silent(false);
     }
+    panic!("the store used neither member");
 }
 
 #[tokio::test]

@@ -13,7 +13,7 @@ use std::{
 };
 
 use evenkeel_tests::{
-    harness::{Ensemble, Fault, Timings},
+    harness::{Ensemble, Fault, Timings, eventually},
     history::{Call, Operation, Outcome, is_linearizable},
     wire::{Answer, Connection, Endpoint, WireError},
 };
@@ -222,19 +222,33 @@ async fn what_clients_of_all_replicas_see_has_an_order() {
         ensemble.mend(fault);
     }
     ensemble.ready().await;
+    // The random faults may leave little time for writes. The history must also show what the recovered replicas accept.
+    let written = || {
+        let histories = record.histories.lock();
+        let operations = histories.values().flatten();
+        operations
+            .filter(|operation| operation.outcome == Outcome::Done)
+            .count()
+    };
+    let wanted = (written() + 20).max(200);
+    eventually(
+        "the recovered replicas accept writes",
+        crate::e2e::ARRIVES,
+        async || match written() {
+            done if done > wanted => Ok(()),
+            done => Err(format!("{done} of {wanted} writes succeeded")),
+        },
+    )
+    .await;
     stop.cancel();
     while let Some(ended) = clients.join_next().await {
         ended.expect("a client that saw nothing odd");
     }
 
+    let done = written();
     let histories = std::mem::take(&mut *record.histories.lock());
-    let done = histories
-        .values()
-        .flatten()
-        .filter(|operation| operation.outcome == Outcome::Done);
-    let (done, objects) = (done.count(), histories.len());
+    let objects = histories.len();
     eprintln!("{done} writes to {objects} objects during {struck:?}");
-    assert!(done > 200, "hardly anything was written: {done}");
     for (object, mut history) in histories {
         if !is_linearizable(&history) {
             history.sort_by_key(|operation| operation.begun);

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, time::Duration};
 
-use evenkeel_tests::harness::{eventually, throughout};
+use evenkeel_tests::harness::{ControlPlane, Timings, etcd::Etcd, eventually, throughout};
 use serde_json::{Value, json};
 
 use crate::e2e::{
@@ -133,4 +133,33 @@ async fn a_control_plane_without_memory_empties_no_member() {
     arrives(&fleet.members[0], "late", 1).await;
     assert_eq!(uid(&fleet, "web").await, web);
     fleet.witness.agrees().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn namespaces_that_are_lost_from_etcd_are_recreated() {
+    let etcd = Etcd::start();
+    let control_plane = ControlPlane::start_with(Timings::SHORT, &[&etcd.flag()]).await;
+    let cluster = json!({"apiVersion": "cluster.karmada.io/v1alpha1", "kind": "Cluster",
+        "metadata": {"name": "alpha"}, "spec": {"syncMode": "Pull"}});
+    let clusters = "/apis/cluster.karmada.io/v1alpha1/clusters";
+    create(&control_plane, clusters, &cluster).await;
+    for name in ["karmada-cluster", "karmada-es-alpha"] {
+        let path = format!("/api/v1/namespaces/{name}");
+        let uid = async || {
+            let namespace = control_plane.object(&path).await?;
+            Ok::<_, String>(namespace["metadata"]["uid"].clone())
+        };
+        let lost = eventually("the namespace exists", ARRIVES, uid).await;
+        let keys = etcd.ctl(&["get", "--prefix", "--keys-only", ""]).unwrap();
+        let suffix = format!("/namespaces/{name}");
+        let key = keys.lines().find(|key| key.ends_with(&suffix)).unwrap();
+        etcd.ctl(&["del", key]).unwrap();
+        eventually("the namespace is recreated", ARRIVES, async || {
+            let is_new = uid().await? != lost;
+            is_new
+                .then_some(())
+                .ok_or("the UID is unchanged".to_owned())
+        })
+        .await;
+    }
 }

@@ -281,6 +281,12 @@ impl Fleet {
             ..Timings::SHORT
         };
         let control_plane = ControlPlane::start_with(timings, flags).await;
+        // A replica on etcd is ready before its controllers have published what an agent joins with.
+        let info = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
+        eventually("cluster-info exists", crate::e2e::ARRIVES, async || {
+            control_plane.object(info).await
+        })
+        .await;
         let agents = members
             .iter()
             .map(|member| Agent::join(&control_plane, member))

@@ -1,5 +1,6 @@
 //! Nothing that a policy selects is dropped silently, and an override stays within its object.
 
+use evenkeel_tests::harness::etcd::Etcd;
 use serde_json::{Value, json};
 
 use super::fixture::{APP, Fleet, WEB, binding, deployment, policy, renaming};
@@ -228,7 +229,8 @@ async fn an_override_never_reaches_another_object() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_override_arrives_and_a_work_that_cannot_be_stored_is_reported() {
-    let fleet = Fleet::start(1).await;
+    let etcd = Etcd::start();
+    let fleet = Fleet::with_flags(1, &[&etcd.flag()]).await;
     let large = json!("y".repeat(300_000));
     fleet
         .hub
@@ -246,21 +248,28 @@ async fn a_large_override_arrives_and_a_work_that_cannot_be_stored_is_reported()
         .becomes("v1/configmaps/large", "/data/v", large)
         .await;
 
-    // The template and the policy each fit the limit on nesting, and the Work, which nests the result, does not.
-    let deep = override_policy("OverridePolicy", "deep", &"/a".repeat(110), &json!(1));
-    fleet.hub.run_with("create -f -", &deep).await;
-    fleet.hub.run("create configmap deep").await;
-    let message = fleet
-        .hub
-        .has_condition(&binding("deep-configmap"), "FullyApplied", "False")
-        .await;
-    assert!(message.contains("m1"), "{message}");
+    // Each policy fits the size limit of etcd, and the Work, which holds all their values, does not.
+    let filler = "x".repeat(1_000_000);
+    for name in ["a", "b"] {
+        let mut policy: Value = serde_saphyr::from_str(&override_policy(
+            "OverridePolicy",
+            "large",
+            &format!("/data/{name}"),
+            &json!(filler),
+        ))
+        .unwrap();
+        policy["metadata"]["name"] = json!(name);
+        fleet.hub.run_with("create -f -", &policy.to_string()).await;
+    }
     fleet
         .hub
-        .until(&binding("deep-configmap"), "it names a cause", |binding| {
-            !binding.to_string().contains(" yet")
-        })
+        .has_event("ConfigMap", "PropagationFailed", "too large to be stored")
         .await;
+    let message = fleet
+        .hub
+        .has_condition(&binding("large-configmap"), "FullyApplied", "False")
+        .await;
+    assert!(message.contains("m1"), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
