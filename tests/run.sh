@@ -65,7 +65,7 @@ need() {
 
 format() { cargo fmt --all --check; }
 
-clippy=(cargo clippy --locked --workspace --all-targets --all-features -- -D warnings)
+clippy=(cargo clippy --locked --workspace --all-targets -- -D warnings)
 
 # The end-to-end tests mostly wait, so clippy runs beside them on the processor time that they leave.
 start_linter() {
@@ -99,7 +99,7 @@ licences() {
 }
 
 # Programs and tests in one: apart, each has features of its dependencies of its own, and all of them are built twice.
-build() { cargo build --locked --workspace --bins --tests; }
+build() { cargo build --locked --bins --tests; }
 
 # The clients that others made, in pinned versions, below the target directory: the end-to-end tests look there.
 clients() {
@@ -190,24 +190,24 @@ run_tests() {
     local name skip=()
     for name in "${long[@]}"; do skip+=(--skip "$name"); done
     build
-    counted cargo test --locked --workspace --doc
+    counted cargo test --locked --doc
     start_members
     if cargo nextest --version >/dev/null 2>&1; then
         # From these lists nextest runs without cargo, whose lock the linter holds.
         cargo metadata --locked --format-version 1 >"$work/cargo.json"
-        cargo nextest list --locked --workspace --list-type binaries-only --message-format json >"$work/binaries.json"
+        cargo nextest list --locked --list-type binaries-only --message-format json >"$work/binaries.json"
         [[ " ${chosen[*]} " != *" lint "* ]] || start_linter
         counted cargo nextest run --cargo-metadata "$work/cargo.json" --binaries-metadata "$work/binaries.json" \
             -- "${skip[@]}"
     else
-        counted cargo test --locked --workspace --tests --no-fail-fast -- --test-threads=3 "${skip[@]}"
+        counted cargo test --locked --tests --no-fail-fast -- --test-threads=3 "${skip[@]}"
     fi
     stop_members
 }
 
 schedules() {
-    EVENKEEL_SCHEDULES=5000 counted cargo test --locked --workspace --test integration -- failover::schedules:: model::
-    counted cargo test --locked --workspace --test integration -- "${long[@]}"
+    EVENKEEL_SCHEDULES=5000 counted cargo test --locked --test integration -- failover::schedules:: model::
+    counted cargo test --locked --test integration -- "${long[@]}"
 }
 
 # The loop over an emulator of EKS that others wrote, in a folder of its own. Its version is the one whose answers are
@@ -224,7 +224,7 @@ moto() {
         touch "$folder/$version"
     fi
     EVENKEEL_MOTO_SERVER=$(realpath "$folder/bin/moto_server") \
-        counted cargo test --locked --workspace --test integration -- --ignored hosted::moto::
+        counted cargo test --locked --test integration -- --ignored hosted::moto::
 }
 
 # The parsers that face the network, by libFuzzer for a minute each. Without a sanitizer: they have no unsafe code, and it would

@@ -4,9 +4,9 @@
 use std::{sync::Arc, time::Duration};
 
 use evenkeel_member::{
-    call::{Caller, Failure},
+    client::{Caller, Failure},
     clock,
-    site::Findings,
+    member::Findings,
     status::{
         probe,
         report::Report,
@@ -15,15 +15,16 @@ use evenkeel_member::{
 };
 use evenkeel_shared::{
     cluster::Cluster,
-    health::{self, Debounce, Observation, Published, Thresholds, debounce::standing_for},
-    stamps::READY,
+    health,
+    health::{Debounce, Observation, Published, Thresholds, debounce::standing_for},
+    well_known::READY,
 };
 use tokio::{
     sync::watch,
     time::{Instant, MissedTickBehavior},
 };
 
-use crate::{config::Timings, metrics, register::CLUSTERS, vitals::Vitals};
+use crate::{config::Timings, metrics, readiness::Vitals, register::CLUSTERS};
 
 /// Everything is written again this often, changed or not.
 const REASSERT: Duration = Duration::from_mins(5);

@@ -11,7 +11,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use prometheus_client::registry::Registry;
 use tokio::{net::TcpListener, sync::Semaphore};
 
-use crate::vitals::{Check, Vitals};
+use crate::readiness::{Check, Vitals};
 
 const HEADER_DEADLINE: Duration = Duration::from_secs(5);
 /// A connection is closed after so long.

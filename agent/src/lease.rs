@@ -4,7 +4,7 @@ use std::{future::Future, time::Duration};
 
 use evenkeel_member::{
     backoff::{Backoff, jittered},
-    call::{Caller, Failure},
+    client::{Caller, Failure},
     clock,
 };
 use evenkeel_shared::names::CLUSTER_NAMESPACE;

@@ -4,17 +4,17 @@
 //! Rules are in files without async; the shells around them read, decide by a rule, and write. [`run`] puts the tasks
 //! together.
 
+mod cluster_watch;
 mod collector;
 pub mod config;
 pub mod health;
 mod identity;
 mod lease;
 pub mod metrics;
+pub mod readiness;
 mod register;
-mod run;
-mod standing;
+pub mod run;
 mod transport;
-pub mod vitals;
 
 pub use run::{CONTROL_DEADLINE, RunError, run};
 // Simulated fleets go from server to server by the same rule.

@@ -9,7 +9,14 @@ use tokio_util::sync::CancellationToken;
 use tracing_subscriber::EnvFilter;
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
+/// The settings of jemalloc: one arena, which returns freed pages within a second, so that a list of all pods leaves no trace.
+#[expect(unsafe_code, reason = "jemalloc reads its settings from this symbol")]
+#[unsafe(export_name = "_rjem_malloc_conf")]
+static ALLOCATOR_SETTINGS: &u8 =
+    &c"narenas:1,oversize_threshold:16384,dirty_decay_ms:1000,muzzy_decay_ms:0,lg_tcache_max:13"
+        .to_bytes_with_nul()[0];
 
 fn main() -> ExitCode {
     let settings = match settings() {

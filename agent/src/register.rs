@@ -1,6 +1,6 @@
 //! The member's Cluster object: made once, taken up again after a restart, never taken from another cluster.
 
-use evenkeel_member::call::{Caller, Failure};
+use evenkeel_member::client::{Caller, Failure};
 use evenkeel_shared::{
     cluster::{Cluster, ClusterSpec, SyncMode},
     identity::REMOVED,

@@ -5,10 +5,10 @@ use std::{convert::Infallible, future::Future, sync::Arc, time::Duration};
 
 use evenkeel_member::{
     backoff::Backoff,
-    call::Caller,
-    follow::{Target, follow},
-    site::Site,
+    client::Caller,
+    member::Site,
     status::watchers::Standing,
+    watcher::{Target, follow},
 };
 use evenkeel_shared::cluster::Cluster;
 use prometheus_client::registry::Registry;
@@ -20,16 +20,17 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    cluster_watch::ClusterSink,
     collector::Collector,
     config::{IdentityPlace, Settings},
-    health,
-    identity::{self, Comeback, Enrolment, IdentityError, Store},
-    lease::{self, ClusterLease},
+    health, identity,
+    identity::{Comeback, Enrolment, IdentityError, Store},
+    lease,
+    lease::ClusterLease,
     metrics::Metrics,
+    readiness::Vitals,
     register::{CLUSTERS, Facts, RegisterError, known, member_id, register},
-    standing::ClusterSink,
     transport::{Channel, MemberError, connect_member},
-    vitals::Vitals,
 };
 
 /// For an answer of the control plane.

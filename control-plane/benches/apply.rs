@@ -10,10 +10,9 @@ use bytes::Bytes;
 use criterion::{Criterion, criterion_group, criterion_main};
 use evenkeel_api::{
     Server,
-    access::{Attributes, Authorizer, Decision, UserInfo},
+    auth::{Attributes, Authorizer, Decision, UserInfo},
     kind::Registry,
 };
-use evenkeel_control_plane::kinds;
 use evenkeel_store::{Store, StoreOptions};
 use http::Request;
 use http_body_util::{BodyExt as _, Full};
@@ -56,8 +55,8 @@ async fn apply(server: &Arc<Server>, body: Bytes) -> Bytes {
 fn applies(criterion: &mut Criterion) {
     let runtime = Runtime::new().expect("a runtime");
     let server = runtime.block_on(async {
-        let store = Store::in_memory(StoreOptions::new(kinds::attributes()));
-        Server::builder(store, Arc::new(Registry::new(kinds::kubernetes())))
+        let store = Store::in_memory(StoreOptions::new(evenkeel_kinds::attributes()));
+        Server::builder(store, Arc::new(Registry::new(evenkeel_kinds::kubernetes())))
             .authorizer(Arc::new(AllowAll))
             .build()
     });

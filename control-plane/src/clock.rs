@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use evenkeel_api::access;
+use evenkeel_api::auth;
 use jiff::Timestamp;
 use tokio::time::Instant;
 
@@ -16,7 +16,7 @@ pub fn now() -> Timestamp {
 }
 
 /// The wall clock, to hand on.
-pub fn wall() -> access::Clock {
+pub fn wall() -> auth::Clock {
     Arc::new(now)
 }
 

@@ -13,8 +13,9 @@ use evenkeel_api::{
     },
     schema::TypeRef,
 };
-use evenkeel_control_plane::{kinds::schema, propagation::prune::prune};
-use evenkeel_shared::{quantity::Quantity, stamps::RETAIN_REPLICAS_LABEL};
+use evenkeel_kinds::schema;
+use evenkeel_propagation::prune::prune;
+use evenkeel_shared::{quantity::Quantity, well_known::RETAIN_REPLICAS_LABEL};
 use serde_json::Value;
 
 fn cases(op: &str) -> Vec<Value> {

@@ -157,7 +157,7 @@ impl Cluster {
 
     /// Whether its Ready condition is True.
     pub fn is_ready(&self) -> bool {
-        self.condition(crate::stamps::READY)
+        self.condition(crate::well_known::READY)
             .is_some_and(|ready| ready.status == "True")
     }
 }

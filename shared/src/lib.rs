@@ -4,15 +4,16 @@
 //!
 //! Kinds: [`cluster`], [`hosted`], [`work`], [`binding`], [`policy`] with [`placement`], [`overrides`],
 //! [`topology`], [`explanation`].
-//! Words: [`names`] of derived objects, [`stamps`] (labels, annotations, conditions), [`identity`] of agents.
-//! Input: [`read`] finds wrong types and unknown fields.
+//! Words: [`names`] of derived objects, [`well_known`] (labels, annotations, conditions), [`identity`] of agents.
+//! Input: [`decode`] finds wrong types and unknown fields.
 //! Liveness: [`health`] of an API server, as whoever probes it judges.
-//! Rules: [`validate`], [`condition`], [`taint`], [`quantity`], [`selector`], [`syntax`] of names, and [`field`] for what is wrong with an object.
+//! Rules: [`validate`], [`condition`], [`taint`], [`quantity`], [`selector`], [`validate::names`] of names, and [`field`] for what is wrong with an object.
 #![deny(missing_docs)]
 
 pub mod binding;
 pub mod cluster;
 pub mod condition;
+pub mod decode;
 pub mod explanation;
 #[expect(
     missing_docs,
@@ -23,19 +24,18 @@ pub mod health;
 pub mod hosted;
 pub mod identity;
 pub mod job;
+pub mod json;
 pub mod names;
+pub mod openapi;
 pub mod overrides;
 pub mod placement;
 pub mod policy;
 pub mod quantity;
-pub mod read;
 pub mod rebalancer;
 pub mod selector;
-pub mod shape;
-pub mod stamps;
-pub mod syntax;
 pub mod taint;
 pub mod topology;
 pub mod validate;
+pub mod well_known;
 mod wire;
 pub mod work;

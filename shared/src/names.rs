@@ -56,7 +56,7 @@ pub fn binding_reference_key(namespace: &str, name: &str) -> String {
 
 /// Returns whether a derived name is a valid name for a binding, a Work or an Event.
 pub fn is_valid(name: &str) -> bool {
-    crate::syntax::subdomain(name).is_empty()
+    crate::validate::names::subdomain(name).is_empty()
 }
 
 /// Returns a valid name that is unique to one template. Its binding and Works get it where Karmada's name is invalid or

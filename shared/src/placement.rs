@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::{
-    shape::{Shape, described},
+    openapi::{Shape, described},
     wire::{Absent, wire, words},
 };
 

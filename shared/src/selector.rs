@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1 as meta;
 
-use crate::{field::FieldError, syntax};
+use crate::{field::FieldError, validate::names};
 
 /// A selector that does not parse. The text is the reference server's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -226,7 +226,7 @@ impl<'a> Parser<'a> {
             Token::Word(key) => key,
             other => return Err(format!("found '{}', expected: identifier", other.text())),
         };
-        let wrong = syntax::qualified_name(key);
+        let wrong = names::qualified_name(key);
         if !wrong.is_empty() {
             return Err(FieldError::invalid("<nil>", &key.into(), &wrong.join("; ")).to_string());
         }
@@ -346,7 +346,7 @@ impl<'a> Parser<'a> {
 
 fn checked(key: &str, values: BTreeSet<String>) -> Result<BTreeSet<String>, String> {
     for (index, value) in values.iter().enumerate() {
-        let wrong = syntax::label_value(value);
+        let wrong = names::label_value(value);
         if !wrong.is_empty() {
             return Err(FieldError::invalid(
                 format!("values[{index}][{key}]"),

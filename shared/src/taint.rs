@@ -6,7 +6,7 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::Time,
 };
 
-use crate::{condition::whole_second, stamps};
+use crate::{condition::whole_second, well_known};
 
 /// Adds a taint without value, unless one of that key and effect is there. Returns whether anything changed.
 pub fn add(taints: &mut Vec<Taint>, key: &str, effect: &str, now: Timestamp) -> bool {
@@ -58,7 +58,7 @@ pub fn first_untolerated<'a>(taints: &'a [Taint], tolerations: &[Toleration]) ->
     taints.iter().find(|taint| {
         matches!(
             taint.effect.as_str(),
-            stamps::NO_SCHEDULE | stamps::NO_EXECUTE
+            well_known::NO_SCHEDULE | well_known::NO_EXECUTE
         ) && !tolerations
             .iter()
             .any(|toleration| tolerates(toleration, taint))
@@ -83,7 +83,7 @@ pub enum Eviction {
 pub fn eviction(taints: &[Taint], tolerations: &[Toleration], now: Timestamp) -> Eviction {
     let taints = taints
         .iter()
-        .filter(|taint| taint.effect == stamps::NO_EXECUTE)
+        .filter(|taint| taint.effect == well_known::NO_EXECUTE)
         .collect::<Vec<_>>();
     let mut used = Vec::new();
     for taint in &taints {

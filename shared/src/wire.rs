@@ -100,17 +100,17 @@ macro_rules! wire {
             }
         }
 
-        impl crate::shape::Shape for $Name {
+        impl crate::openapi::Shape for $Name {
             fn shape() -> serde_json::Value {
-                crate::shape::structure(
-                    crate::shape::docs!($(#[$($meta)*])*),
+                crate::openapi::structure(
+                    crate::openapi::docs!($(#[$($meta)*])*),
                     vec![$((
-                        crate::shape::field_name(
+                        crate::openapi::field_name(
                             stringify!($field),
-                            crate::shape::renamed!($(#[$($field_meta)*])*),
+                            crate::openapi::renamed!($(#[$($field_meta)*])*),
                         ),
-                        <$type as crate::shape::Shape>::shape(),
-                        crate::shape::docs!($(#[$($field_meta)*])*).to_owned(),
+                        <$type as crate::openapi::Shape>::shape(),
+                        crate::openapi::docs!($(#[$($field_meta)*])*).to_owned(),
                     )),*],
                 )
             }
@@ -154,7 +154,7 @@ macro_rules! words {
             }
         }
 
-        impl crate::shape::Shape for $Name {
+        impl crate::openapi::Shape for $Name {
             fn shape() -> serde_json::Value {
                 serde_json::json!({"type": "string", "enum": Self::KNOWN})
             }
@@ -238,19 +238,19 @@ macro_rules! object {
             }
         }
 
-        impl crate::shape::Shape for $Kind {
+        impl crate::openapi::Shape for $Kind {
             fn shape() -> serde_json::Value {
-                let mut shape = crate::shape::structure(
-                    crate::shape::docs!($(#[$($meta)*])*),
+                let mut shape = crate::openapi::structure(
+                    crate::openapi::docs!($(#[$($meta)*])*),
                     vec![
                         (
                             "spec".to_owned(),
-                            <$Spec as crate::shape::Shape>::shape(),
+                            <$Spec as crate::openapi::Shape>::shape(),
                             "What is wanted.".to_owned(),
                         ),
                         $((
                             "status".to_owned(),
-                            <$Status as crate::shape::Shape>::shape(),
+                            <$Status as crate::openapi::Shape>::shape(),
                             "What was observed.".to_owned(),
                         ),)?
                     ],

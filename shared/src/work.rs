@@ -4,7 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde_json::Value;
 
 use crate::{
-    condition, stamps,
+    condition, well_known,
     wire::{object, wire, words},
 };
 
@@ -24,7 +24,7 @@ impl Work {
 
     /// Returns whether the agent has applied the current generation of the Work.
     pub fn is_applied(&self) -> bool {
-        self.current_condition(stamps::APPLIED)
+        self.current_condition(well_known::APPLIED)
             .is_some_and(|applied| applied.status == "True")
     }
 }

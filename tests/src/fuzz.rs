@@ -4,15 +4,15 @@
 use std::sync::LazyLock;
 
 use evenkeel_api::{
-    definition,
+    crd,
     patch::{
         ApplyError, FieldSet, Manager, PatchError, apply as server_side, strategic, track_update,
     },
     protobuf,
     request::{
         accept::Accept,
-        body,
-        path::{self, Route},
+        body, path,
+        path::Route,
         query::{ListOptions, Query, WriteOptions},
         syntax,
         token::Token,
@@ -365,7 +365,7 @@ pub fn cel(bytes: &[u8]) {
     if !admit(&schema) {
         return;
     }
-    let schema = definition::Schema::read(&schema);
+    let schema = crd::Schema::read(&schema);
     let object = json!({"spec": spec});
     if schema.check(&object).is_empty() {
         let _ = schema.check_rules(&object, None);
@@ -383,7 +383,7 @@ pub fn schema(bytes: &[u8]) {
     };
     admit(&schema);
     if let Ok(object) = object {
-        let _ = definition::Schema::read(&schema).check(&object);
+        let _ = crd::Schema::read(&schema).check(&object);
     }
 }
 
@@ -419,7 +419,7 @@ fn admit(schema: &Value) -> bool {
         "spec": {"group": "example.org", "scope": "Cluster", "names": {"plural": "things", "kind": "Thing"},
             "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}}]},
     });
-    let kind = definition::kind(None);
+    let kind = crd::kind(None);
     kind.strategy.default(&mut definition);
     let mut errors = Vec::new();
     kind.strategy.check(&definition, None, &mut errors);
@@ -435,7 +435,7 @@ mod tests {
     fn a_plain_rule_is_admitted_and_runs() {
         let schema = ruled("self.n > 1 && self.m.all(k, k != 'x')", None);
         assert!(admit(&schema));
-        let schema = definition::Schema::read(&schema);
+        let schema = crd::Schema::read(&schema);
         let object = json!({"spec": {"n": 1, "m": {}}});
         assert_eq!(schema.check(&object), []);
         assert_eq!(schema.check_rules(&object, None).len(), 1);

@@ -3,7 +3,7 @@
 use base64::{Engine, prelude::BASE64_STANDARD};
 use serde_json::{Value, json};
 
-use crate::authority::Identity;
+use crate::ca::Identity;
 
 /// One cluster, one user with a token, one context; all of this name.
 pub fn with_token(name: &str, server: &str, authority: &str, token: &str) -> String {

@@ -3,16 +3,15 @@
 //! - [`member`]: simulated member clusters
 //! - [`harness`]: starts control planes, agents, members and kubectl for end-to-end tests, and cleans up
 //! - [`fleet`]: thousands of agents' wire behaviour from one process, and other load
-//! - [`bars`]: how a load run ends
+//! - [`targets`]: how a load run ends
 //! - [`history`]: whether what concurrent clients saw of one object can be explained by an order
 //! - [`fuzz`]: what must hold of every parser that faces the network
 //! - [`cloud`]: a cloud that hosted clusters can live in, for tests and the demo
 //! - [`real`]: real clusters, and what they lack for tests
 //! - [`wire`], [`watch`]: a light client, and its watches
-//! - [`authority`], [`kubeconfig`]: certificates and files for both
+//! - [`ca`], [`kubeconfig`]: certificates and files for both
 
-pub mod authority;
-pub mod bars;
+pub mod ca;
 pub mod clock;
 pub mod cloud;
 pub mod fleet;
@@ -22,5 +21,6 @@ pub mod history;
 pub mod kubeconfig;
 pub mod member;
 pub mod real;
+pub mod targets;
 pub mod watch;
 pub mod wire;

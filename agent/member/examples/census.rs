@@ -3,7 +3,7 @@
 //! `cargo run --release -p evenkeel-member --example census`
 
 use evenkeel_member::status::{
-    census::Census,
+    cache::Census,
     items::{NodeItem, PodItem},
     summary::{node_summary, resource_summary},
 };
@@ -12,7 +12,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 const NODES: u32 = 5_000;
 const PODS: u32 = 150_000;

@@ -9,7 +9,7 @@ use kube::client::Body;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use crate::call::Caller;
+use crate::client::Caller;
 
 /// Shared by the client and the test.
 #[derive(Clone, Default)]

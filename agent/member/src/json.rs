@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use serde::de::DeserializeOwned;
 
-use crate::call::Failure;
+use crate::client::Failure;
 
 /// serde_json takes the string behind this key for more JSON, with a new limit of depth each time, until the stack ends.
 const RESERVED: &str = "$serde_json::private::RawValue";

@@ -6,10 +6,9 @@ mod tests;
 
 use std::{fmt, net::SocketAddr, path::PathBuf, time::Duration};
 
-use evenkeel_shared::{syntax, topology::NODE_LABELS};
-use http::Uri;
-
+use evenkeel_shared::{topology::NODE_LABELS, validate::names};
 pub use flags::{Command, Flags, LogFormat, Span};
+use http::Uri;
 
 use crate::transport::Servers;
 
@@ -337,14 +336,14 @@ fn cluster_name(name: Option<String>) -> Result<String, ConfigError> {
             format!("must be no more than {LONGEST_NAME} characters"),
         );
     }
-    match syntax::dns_label(&name).into_iter().next() {
+    match names::dns_label(&name).into_iter().next() {
         Some(reason) => refused("cluster-name", name, reason),
         None => Ok(name),
     }
 }
 
 fn label_value(flag: &'static str, value: Option<&str>) -> Result<(), ConfigError> {
-    match value.and_then(|value| syntax::label_value(value).into_iter().next()) {
+    match value.and_then(|value| names::label_value(value).into_iter().next()) {
         Some(reason) => refused(flag, value.unwrap_or_default(), reason),
         None => Ok(()),
     }
@@ -354,7 +353,7 @@ fn label_value(flag: &'static str, value: Option<&str>) -> Result<(), ConfigErro
 fn topology_keys(given: Vec<String>) -> Result<Vec<String>, ConfigError> {
     let mut keys = Vec::<String>::new();
     for key in given {
-        if let Some(reason) = syntax::qualified_name(&key).into_iter().next() {
+        if let Some(reason) = names::qualified_name(&key).into_iter().next() {
             return refused("topology-key", key, reason);
         }
         if !NODE_LABELS.contains(&key.as_str()) && !keys.contains(&key) {

@@ -4,15 +4,15 @@
 use std::{sync::Arc, time::Duration};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use evenkeel_member::call::Caller;
+use evenkeel_member::client::Caller;
 use rustls::pki_types::CertificateDer;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::{IdentityError, certificates};
 use crate::{
+    readiness::Vitals,
     transport::{Channel, Credentials, Servers, pinned, unverified},
-    vitals::Vitals,
 };
 
 const CLUSTER_INFO: &str = "/api/v1/namespaces/kube-public/configmaps/cluster-info";

@@ -1,30 +1,29 @@
 //! Who the agent is to the control plane: its key, its certificate, and the authority that it believes.
 //!
-//! Got once with a bootstrap token ([`enrol`]), kept where the agent runs ([`Store`]), renewed by itself ([`renew`]), and got
-//! anew with another token when the cluster was removed ([`comeback`]).
+//! Got once with a bootstrap token ([`bootstrap`]), kept where the agent runs ([`Store`]), renewed by itself ([`renew`]), and got
+//! anew with another token when the cluster was removed ([`rejoin`]).
 
-mod comeback;
+mod bootstrap;
 mod discover;
-mod enrol;
+mod rejoin;
 mod renew;
 mod request;
 mod store;
 
 use std::{fmt, sync::Arc};
 
-use evenkeel_member::call::Failure;
+pub use bootstrap::{Enrolment, obtain};
+use evenkeel_member::client::Failure;
 use evenkeel_shared::identity::agent_user;
 use jiff::Timestamp;
+pub use rejoin::Comeback;
+pub use renew::keep_fresh;
 use rustls::{
     ClientConfig,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
 };
-use x509_parser::prelude::{FromDer, X509Certificate};
-
-pub use comeback::Comeback;
-pub use enrol::{Enrolment, obtain};
-pub use renew::keep_fresh;
 pub use store::Store;
+use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::transport::{self, Credentials, TrustError};
 

@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, time::Duration};
 
-use evenkeel_member::{backoff::Backoff, call::Caller, clock};
+use evenkeel_member::{backoff::Backoff, client::Caller, clock};
 use jiff::{SignedDuration, Timestamp};
 
 use super::{Enrolment, Identity, IdentityError, Store, request};

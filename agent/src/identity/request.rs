@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use evenkeel_member::{backoff::Backoff, call::Caller};
+use evenkeel_member::{backoff::Backoff, client::Caller};
 use evenkeel_shared::identity::{AGENT_SIGNER, AGENTS_GROUP, agent_user};
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
 use serde_json::{Value, json};

@@ -1,9 +1,12 @@
 //! Where the identity is kept: files that only the agent may read, or a Secret in the member.
 
-use std::{io, path::Path, path::PathBuf};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use evenkeel_member::call::Caller;
+use evenkeel_member::client::Caller;
 use serde_json::{Value, json};
 
 use super::{Identity, IdentityError};

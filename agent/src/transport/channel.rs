@@ -25,10 +25,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Connector, Servers,
-    choice::{Choice, Trouble},
-    ending::Ending,
+    cancellable_body::Ending,
+    endpoints::{Choice, Trouble},
 };
-use crate::vitals::Vitals;
+use crate::readiness::Vitals;
 
 /// A connection that does not answer a ping for [`PING_TIMEOUT`] is given up.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
@@ -249,7 +249,11 @@ impl Shared {
                     continue;
                 }
             }
-            let error = format!("{}: {}", open.server, evenkeel_member::call::chain(&error));
+            let error = format!(
+                "{}: {}",
+                open.server,
+                evenkeel_member::client::chain(&error)
+            );
             self.vitals.control_plane_silent(&error);
             return Err(error.into());
         }

@@ -43,7 +43,7 @@ pub async fn connect(access: &MemberAccess) -> Result<(kube::Client, http::Uri),
         MemberAccess::Kubeconfig { path, context } => {
             let refused = |cause: kube::config::KubeconfigError| MemberError::Kubeconfig {
                 path: path.display().to_string(),
-                cause: evenkeel_member::call::chain(&cause),
+                cause: evenkeel_member::client::chain(&cause),
             };
             let kubeconfig = Kubeconfig::read_from(path).map_err(refused)?;
             let options = KubeConfigOptions {

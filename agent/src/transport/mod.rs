@@ -2,15 +2,15 @@
 //!
 //! What is asked and what the answers mean is for the modules above.
 
+mod cancellable_body;
 mod channel;
-mod choice;
 mod connector;
-mod ending;
+mod endpoints;
 mod member;
 mod trust;
 
 pub use channel::{Channel, Credentials};
-pub use choice::{Choice, Servers, Trouble};
 pub use connector::Connector;
+pub use endpoints::{Choice, Servers, Trouble};
 pub use member::{MemberError, connect as connect_member};
 pub use trust::{TrustError, client_config, pinned, unverified};

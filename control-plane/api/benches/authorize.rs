@@ -5,7 +5,7 @@
 use std::hint::black_box;
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use evenkeel_api::access::{
+use evenkeel_api::auth::{
     Attributes, Authorizer, UserInfo,
     rbac::{Policy, Rbac},
 };

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use evenkeel_api::{lifecycle, local::Client};
+use evenkeel_api::{lifecycle, loopback::Client};
 use serde_json::json;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;

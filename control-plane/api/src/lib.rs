@@ -7,40 +7,40 @@
 //! - [`kind`]: the table of kinds
 //! - [`object`]: objects as values: metadata, encoding, checks
 //! - [`request`]: paths, queries, bodies
-//! - [`show`]: how answers look
-//! - [`failure`]: the one place where errors become a `Status`
-//! - [`access`]: who asks (authentication) and whether they may (authorization)
+//! - [`render`]: how answers look
+//! - [`status`]: the one place where errors become a `Status`
+//! - [`auth`]: who asks (authentication) and whether they may (authorization)
 //! - [`audit`]: the audit log
 //! - [`schema`]: the merge schemas of kinds
-//! - [`definition`]: kinds that are made while the server runs
+//! - [`crd`]: kinds that are made while the server runs
 //! - [`cel`]: the rules of schemas
 //! - [`structural`]: what the schemas of definitions say of values
 //! - [`openapi`]: the OpenAPI documents
 //! - [`patch`]: JSON patch, merge patch, strategic merge and server-side apply, as pure functions
 //! - [`protobuf`]: the envelope of protobuf bodies
-//! - [`local`]: the client of controllers in the same process
+//! - [`loopback`]: the client of controllers in the same process
 //! - [`lifecycle`]: the controllers that every API server needs
 
 #![deny(missing_docs)]
 
-pub mod access;
 pub mod audit;
+pub mod auth;
+mod builtin;
 mod cel;
 pub mod clock;
-pub mod definition;
-pub mod failure;
+pub mod crd;
 pub mod kind;
 pub mod lifecycle;
-pub mod local;
-mod native;
+pub mod loopback;
 pub mod object;
 pub mod openapi;
 pub mod patch;
 pub mod protobuf;
+pub mod render;
 pub mod request;
 pub mod schema;
 pub mod server;
-pub mod show;
+pub mod status;
 mod structural;
 mod verb;
 

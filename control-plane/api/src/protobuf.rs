@@ -10,12 +10,11 @@ mod wire;
 
 use serde_json::{Map, Value};
 
-use crate::native;
-
 use self::{
     table::{MessageId, Table},
     wire::{Fields, Wire, WireError},
 };
+use crate::builtin;
 
 /// Every message begins with this.
 const MAGIC: &[u8] = b"k8s\0";
@@ -97,8 +96,8 @@ impl Decoder {
     /// which value is of another type.
     pub fn settle(self, object: &mut Value) -> Result<(), String> {
         if let Some(message) = self.message() {
-            native::read(message, object).map_err(|mismatch| mismatch.json)?;
-            native::complete(message, object, false);
+            builtin::read(message, object).map_err(|mismatch| mismatch.json)?;
+            builtin::complete(message, object, false);
         }
         Ok(())
     }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use evenkeel_api::{
     Server,
-    access::{UserInfo, statictoken::StaticTokens},
     audit::{Audit, Level, Sink},
+    auth::{UserInfo, statictoken::StaticTokens},
     server::body::Body,
 };
 use http::{Request, Response};

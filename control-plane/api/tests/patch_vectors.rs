@@ -7,9 +7,10 @@
 use std::{collections::BTreeMap, io::Read, path::PathBuf};
 
 use evenkeel_api::{
-    failure::Failure,
-    patch::{self, Manager, managed::track_scale, track_update},
+    patch,
+    patch::{Manager, managed::track_scale, track_update},
     schema::{Schemas, TypeRef},
+    status::Failure,
 };
 use jiff::{Timestamp, ToSpan};
 use serde_json::{Value, json};

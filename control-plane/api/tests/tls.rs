@@ -11,7 +11,7 @@ use std::{
 use bytes::Bytes;
 use evenkeel_api::{
     Limits, Server,
-    access::{
+    auth::{
         Attributes, Authenticator, Authorizer, BadCredential, Credentials, Decision, UserInfo,
         certificate::CertificateAuthenticator,
     },

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use evenkeel_shared::{
     hosted::Provider,
-    stamps::{NO_EXECUTE, NO_SCHEDULE},
+    well_known::{NO_EXECUTE, NO_SCHEDULE},
 };
 use k8s_openapi::api::core::v1::Taint;
 use serde_json::Value;

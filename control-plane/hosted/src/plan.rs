@@ -1,14 +1,13 @@
 //! Operations for what is to change, in the order in which clouds accept them.
 
-use serde_json::Value;
-
 use evenkeel_shared::hosted::Provider;
+use serde_json::Value;
 
 use crate::{
     change::{Change, Step},
+    equality::{is_older, minor},
     merge::{Outcome, Push},
     operation::Operation,
-    same::{is_older, minor},
 };
 
 /// How many minors a pool may be behind its control plane.

@@ -2,5 +2,5 @@
 
 mod model;
 mod plan;
+mod reconcile;
 mod table;
-mod turn;

@@ -3,13 +3,13 @@
 use std::hint::black_box;
 
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use evenkeel_placement::spread::{
+use evenkeel_placement::topology_spread::{
     Incoming, Labels, Node,
     axis::Axes,
     batch::{Request, place},
     defaults::{Applicable, Defaults, Owners},
     filter::{Filter, Verdict},
-    places::{Places, by_name},
+    nodes::{Places, by_name},
     score::score,
 };
 use k8s_openapi::{

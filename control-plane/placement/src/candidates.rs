@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Toleration;
 use crate::{
     affinity,
     fleet::{Apis, ClusterView},
-    occupancy::Others,
+    reservations::Others,
 };
 
 /// What is to be placed.

@@ -11,7 +11,7 @@ use evenkeel_shared::{
         AllocatableModeling, Cluster, ClusterStatus, ResourceList, ResourceModel, ResourceSummary,
     },
     quantity::Quantity,
-    stamps, taint,
+    taint, well_known,
 };
 use k8s_openapi::api::core::v1::Taint;
 
@@ -108,15 +108,15 @@ impl ClusterView {
     pub fn of(cluster: &Cluster) -> Self {
         let mut taints = cluster.spec.taints.clone();
         let ready = cluster
-            .condition(stamps::READY)
+            .condition(well_known::READY)
             .map(|ready| ready.status.as_str());
         for (key, wanted) in implied_taints(ready) {
             if !wanted {
-                taint::remove(&mut taints, key, stamps::NO_SCHEDULE);
-            } else if !taint::has(&taints, key, stamps::NO_SCHEDULE) {
+                taint::remove(&mut taints, key, well_known::NO_SCHEDULE);
+            } else if !taint::has(&taints, key, well_known::NO_SCHEDULE) {
                 taints.push(Taint {
                     key: key.to_owned(),
-                    effect: stamps::NO_SCHEDULE.to_owned(),
+                    effect: well_known::NO_SCHEDULE.to_owned(),
                     value: None,
                     time_added: None,
                 });
@@ -137,7 +137,7 @@ impl ClusterView {
             terminating: cluster.metadata.deletion_timestamp.is_some(),
             apis: Arc::new(cluster.status.as_ref().map(apis_of).unwrap_or_default()),
             apis_complete: cluster
-                .condition(stamps::COMPLETE_API_ENABLEMENTS)
+                .condition(well_known::COMPLETE_API_ENABLEMENTS)
                 .is_some_and(|complete| complete.status == "True"),
             resources: Resources::of(cluster).map(Arc::new),
             topology: None,
@@ -214,8 +214,8 @@ pub fn implied_taints(ready: Option<&str>) -> [(&'static str, bool); 2] {
         Some(_) => (false, true),
     };
     [
-        (stamps::TAINT_NOT_READY, not_ready),
-        (stamps::TAINT_UNREACHABLE, unreachable),
+        (well_known::TAINT_NOT_READY, not_ready),
+        (well_known::TAINT_UNREACHABLE, unreachable),
     ]
 }
 

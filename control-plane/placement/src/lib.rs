@@ -9,24 +9,24 @@
 //! - [`affinity`]: whether a cluster is among those that a placement names
 //! - [`candidates`]: which clusters may get a workload, and why the others may not
 //! - [`capacity`]: how many replicas a cluster has room for
-//! - [`occupancy`]: what other workloads hold and no report shows
+//! - [`reservations`]: what other workloads hold and no report shows
 //! - [`unsupported`]: what a policy may ask for that would do nothing
 //! - [`decision`]: which clusters get it
-//! - [`groups`]: how many clusters and groups of clusters, and which
+//! - [`cluster_spread`]: how many clusters and groups of clusters, and which
 //! - [`division`]: how many replicas each of them gets
-//! - [`spread`]: topology spread constraints, over nodes or cells
+//! - [`topology_spread`]: topology spread constraints, over nodes or cells
 #![deny(missing_docs)]
 
 pub mod affinity;
 pub mod candidates;
 pub mod capacity;
 pub mod claim;
+pub mod cluster_spread;
 pub mod decision;
 pub mod division;
 pub mod fleet;
-pub mod groups;
-pub mod occupancy;
+pub mod reservations;
 pub mod selector;
-pub mod spread;
 pub mod topology;
+pub mod topology_spread;
 pub mod unsupported;

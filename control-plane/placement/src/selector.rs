@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use evenkeel_shared::syntax;
+use evenkeel_shared::validate::names;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 /// Whether one requirement holds of a value; `value` is `None` where the key is absent.
@@ -51,10 +51,10 @@ pub fn matches(selector: &LabelSelector, labels: &BTreeMap<String, String>) -> b
 
 /// Whether labels can have this key and these values. What nothing can have is true of nothing, its absence included.
 pub(crate) fn is_well_formed(key: &str, values: &[String]) -> bool {
-    syntax::qualified_name(key).is_empty()
+    names::qualified_name(key).is_empty()
         && values
             .iter()
-            .all(|value| syntax::label_value(value).is_empty())
+            .all(|value| names::label_value(value).is_empty())
 }
 
 /// Label selectors know four operators; `Gt` and `Lt` belong to node selectors.

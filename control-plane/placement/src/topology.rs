@@ -1,13 +1,11 @@
 //! The nodes of a cluster, in cells that placement cannot tell apart.
 
 use evenkeel_shared::{
-    cluster::ResourceSummary,
-    stamps,
-    topology::{self, ClusterTopologySpec},
+    cluster::ResourceSummary, topology, topology::ClusterTopologySpec, well_known,
 };
 use k8s_openapi::api::core::v1::Taint;
 
-use crate::{fleet::Resources, spread::Labels};
+use crate::{fleet::Resources, topology_spread::Labels};
 
 /// The taint of a cordoned node.
 const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
@@ -77,7 +75,7 @@ impl Cell {
         if cell.unschedulable {
             taints.push(Taint {
                 key: UNSCHEDULABLE.to_owned(),
-                effect: stamps::NO_SCHEDULE.to_owned(),
+                effect: well_known::NO_SCHEDULE.to_owned(),
                 ..Taint::default()
             });
         }

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, fs::File, path::PathBuf};
 
-use evenkeel_placement::spread::{
+use evenkeel_placement::topology_spread::{
     Incoming, Labels, Node, PlacedPod,
     affinity::{NodeAffinity, tolerates_all},
     axis::Axes,

@@ -3,15 +3,15 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use evenkeel_api::{
-    access::{Admission, Attributes, UserInfo},
-    failure::Failure,
+    auth::{Admission, Attributes, UserInfo},
     kind::{KindScope, Registry, Storage},
+    status::Failure,
 };
-use evenkeel_shared::{names, stamps::DELETION_PROTECTED_LABEL};
+use evenkeel_shared::{names, well_known::DELETION_PROTECTED_LABEL};
 use evenkeel_store::{Key, ListQuery, Object, Resource, Scope, Store};
 use serde_json::Value;
 
-use crate::{clusters::prerequisites, fleet};
+use crate::{cache::fleet, controllers::cluster::system_namespaces};
 
 const ALWAYS: &str = "Always";
 
@@ -60,7 +60,7 @@ impl Admission for DeletionProtection {
 impl DeletionProtection {
     /// Returns why a namespace may not be deleted.
     fn namespace_protection(&self, name: &str) -> Option<String> {
-        if prerequisites::NAMESPACES.contains(&name) {
+        if system_namespaces::NAMESPACES.contains(&name) {
             return Some("this namespace may not be deleted".to_owned());
         }
         if let Some(cluster) = names::cluster_of_namespace(name)

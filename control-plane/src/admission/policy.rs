@@ -3,18 +3,16 @@
 use std::sync::Arc;
 
 use evenkeel_api::{
-    access::{Admission, Attributes, UserInfo},
-    failure::Failure,
+    auth::{Admission, Attributes, UserInfo},
     kind::{KindScope, Registry},
+    status::Failure,
 };
+use evenkeel_propagation::{skipped, skipped::SkippedNamespaces};
 use evenkeel_shared::field::FieldError;
 use evenkeel_store::{Key, Store};
 use serde_json::Value;
 
-use crate::{
-    fleet,
-    propagation::skipped::{self, SkippedNamespaces},
-};
+use crate::cache::fleet;
 
 /// The paths that a namespaced OverridePolicy may not write. The planner checks the result too, which covers their parents.
 const IDENTITY: [&str; 3] = ["/kind", "/metadata/name", "/metadata/namespace"];

@@ -11,7 +11,7 @@ use super::{
     DataDir,
     remote::{Remote, RemoteError},
 };
-use crate::lock::{DirLock, LockError};
+use crate::server::lock::{DirLock, LockError};
 
 /// For a backup to be written.
 const WITHIN: Duration = Duration::from_hours(1);
@@ -82,7 +82,12 @@ pub async fn backup(flags: &BackupFlags) -> Result<String, BackupError> {
             let remote = Remote::open(dir)?;
             let request = json!({"to": to});
             let answer = remote
-                .call(Method::POST, crate::backup::PATH, Some(&request), WITHIN)
+                .call(
+                    Method::POST,
+                    crate::server::backup::PATH,
+                    Some(&request),
+                    WITHIN,
+                )
                 .await?;
             Ok(format!(
                 "{} holds revision {}, written by the control plane that serves",

@@ -8,8 +8,8 @@ use evenkeel_store::{Content, MigrateError, OpenError, Store, StoreOptions};
 use super::{DataDir, SettingsError, flags::ServeFlags, storage::Storage};
 use crate::{
     clock,
-    lock::{DirLock, LockError},
-    pki::common::{self, CommonError},
+    pki::{shared_ca, shared_ca::CommonError},
+    server::lock::{DirLock, LockError},
 };
 
 /// Which way. No control plane may run on either store meanwhile.
@@ -85,7 +85,7 @@ pub async fn run(command: &MigrateCommand) -> Result<String, MoveError> {
             }
             let embedded = Store::open(dir, options).await?;
             let content = evenkeel_store::migrate(&embedded, &etcd).await?;
-            common::settle(&etcd, &pki, clock::now()).await?;
+            shared_ca::settle(&etcd, &pki, clock::now()).await?;
             embedded.close().await?;
             (content, flags.store.clone())
         }
@@ -95,7 +95,7 @@ pub async fn run(command: &MigrateCommand) -> Result<String, MoveError> {
                 return Err(MoveError::Exists(dir.clone()));
             }
             let content = evenkeel_store::migrate_into(&etcd, dir).await?;
-            common::settle(&etcd, &pki, clock::now()).await?;
+            shared_ca::settle(&etcd, &pki, clock::now()).await?;
             (content, dir.display().to_string())
         }
     };

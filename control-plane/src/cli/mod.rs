@@ -20,7 +20,6 @@ pub mod value;
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
-
 pub use flags::ServeFlags;
 pub use settings::{Settings, SettingsError};
 

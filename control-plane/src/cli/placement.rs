@@ -2,13 +2,13 @@
 
 use std::{path::Path, time::Duration};
 
-use evenkeel_placement::spread::{config::DefaultConstraints, defaults::Defaults};
+use evenkeel_placement::topology_spread::{config::DefaultConstraints, defaults::Defaults};
+use evenkeel_propagation::skipped::SkippedNamespaces;
 
 use super::{
     flags::ServeFlags,
     settings::{MAX_FAILOVER, MAX_FILE, MIN_FAILOVER, SettingsError, refused},
 };
-use crate::propagation::skipped::SkippedNamespaces;
 
 /// For how long constraints are violated before replicas move.
 const REBALANCE_AFTER: Duration = Duration::from_mins(5);

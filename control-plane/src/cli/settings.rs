@@ -7,8 +7,9 @@ use std::{
 };
 
 use evenkeel_api::{audit::Level, server::Limits};
-use evenkeel_cloud::surroundings::Surroundings;
-use evenkeel_placement::spread::defaults::Defaults;
+use evenkeel_cloud::env::Surroundings;
+use evenkeel_placement::topology_spread::defaults::Defaults;
+use evenkeel_propagation::failover;
 
 use super::{
     flags::{AuditLevel, LogFormat, ServeFlags},
@@ -16,11 +17,12 @@ use super::{
     storage::Storage,
 };
 use crate::{
-    audit,
-    enrol::info::AGENT_IMAGE,
-    failover,
-    liveness::{push::prober as push, verdict::Knobs},
+    controllers::{
+        cluster_health::evaluate::Knobs, push::prober as push,
+        registration::cluster_info::AGENT_IMAGE,
+    },
     pki::{AuthorityFiles, ServingFiles},
+    server::audit,
 };
 
 /// Where an audit log is rotated, in bytes.
@@ -78,7 +80,7 @@ pub struct Settings {
     /// The topology spread constraints of workloads that have none.
     pub spread_defaults: Defaults,
     /// The namespaces whose objects are not propagated.
-    pub skipped_namespaces: crate::propagation::skipped::SkippedNamespaces,
+    pub skipped_namespaces: evenkeel_propagation::skipped::SkippedNamespaces,
     /// Between two readings of a hosted cluster's cloud.
     pub hosted_interval: Duration,
     /// Certificates that count beside the system's on the way to the clouds.

@@ -13,9 +13,10 @@ use super::{
 };
 use crate::{
     clock,
-    enrol::{
-        info::{AGENT_IMAGE, AGENT_MANIFEST, ClusterInfo},
-        token::{self, Joining, NewToken, TokenError},
+    controllers::registration::{
+        cluster_info::{AGENT_IMAGE, AGENT_MANIFEST, ClusterInfo},
+        token,
+        token::{Joining, NewToken, TokenError},
     },
 };
 

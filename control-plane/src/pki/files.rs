@@ -115,8 +115,9 @@ pub fn private_key(path: &Path, text: &str) -> Result<Vec<u8>, PkiError> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
 
     #[test]
     fn files_are_private_and_replaced_whole() {

@@ -3,12 +3,12 @@
 use std::{path::Path, time::Duration};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use evenkeel_api::access::{MASTERS, certificate::CertificateAuthenticator};
+use evenkeel_api::auth::{MASTERS, certificate::CertificateAuthenticator};
 use jiff::Timestamp;
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose};
 use serde::Deserialize;
 
-use super::{Authority, PkiError, authority::subject, files};
+use super::{Authority, PkiError, ca::subject, files};
 
 /// The user of the administrator's certificate.
 pub const ADMIN: &str = "evenkeel-admin";
@@ -107,7 +107,7 @@ fn admin(server: &str, authority: &Authority, now: Timestamp) -> Result<String, 
          client-key-data: {key}\ncontexts:\n- name: evenkeel\n  context:\n    cluster: evenkeel\n    user: {ADMIN}\n\
          current-context: evenkeel\npreferences: {{}}\n",
         ca = encode(authority.certificate_pem()),
-        certificate = encode(super::authority::certificate_pem(certificate.der())),
+        certificate = encode(super::ca::certificate_pem(certificate.der())),
         key = encode(key.serialize_pem()),
     ))
 }

@@ -4,12 +4,12 @@
 //! certificate lives in memory and is renewed while it serves; the operator's is read again when its files change.
 //! Key material is never logged, and no error shows any.
 
-mod authority;
-pub mod common;
+mod ca;
 mod error;
 mod files;
 pub mod kubeconfig;
 mod serving;
+pub mod shared_ca;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -22,22 +22,20 @@ use std::{
     time::Duration,
 };
 
-use evenkeel_api::access::Clock;
+pub(crate) use ca::certificate_pem;
+pub use ca::{Authority, issued, subject};
+pub use error::PkiError;
+use evenkeel_api::auth::Clock;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use rcgen::SanType;
 use rustls::{ServerConfig, pki_types::CertificateDer, server::ProducesTickets};
+use serving::Serving;
+pub use serving::{ServingFiles, host_name};
+pub use tls::{explain, provider};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
-
-pub(crate) use authority::certificate_pem;
-pub use authority::{Authority, issued, subject};
-pub use error::PkiError;
-pub use serving::{ServingFiles, host_name};
-pub use tls::{explain, provider};
-
-use serving::Serving;
 
 /// How often expiry is looked at.
 const LOOK_PERIOD: Duration = Duration::from_hours(1);

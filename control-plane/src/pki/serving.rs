@@ -15,7 +15,7 @@ use rustls::{
     server::ParsedCertificate,
 };
 
-use super::{Authority, PkiError, authority::subject, files, tls};
+use super::{Authority, PkiError, ca::subject, files, tls};
 
 /// A serving certificate lives this long, in memory only: every start issues a new one.
 pub(super) const LIFETIME: Duration = Duration::from_hours(90 * 24);

@@ -2,6 +2,7 @@
 
 use std::{fs, io::Write as _, os::unix::fs::PermissionsExt as _};
 
+use evenkeel_api::auth::certificate::CertificateAuthenticator;
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair};
 use rustls::{
     ClientConfig, HandshakeKind, RootCertStore,
@@ -11,8 +12,6 @@ use rustls::{
 };
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_rustls::{TlsAcceptor, TlsConnector, client::TlsStream};
-
-use evenkeel_api::access::certificate::CertificateAuthenticator;
 
 use super::*;
 
@@ -349,7 +348,7 @@ async fn foreign_expired_and_future_certificates_fail_the_handshake_and_say_why(
 
 #[test]
 fn a_connection_that_outlives_its_certificate_is_refused_with_the_next_request() {
-    use evenkeel_api::access::{Authenticator as _, Credentials};
+    use evenkeel_api::auth::{Authenticator as _, Credentials};
     let directory = tempfile::tempdir().unwrap();
     let pki = open(directory.path());
     let (certificate, _) = client_certificate(pki.authority(), DAY, start());

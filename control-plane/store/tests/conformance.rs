@@ -1,12 +1,13 @@
 //! The conformance suite: reads, writes, watches and what outlives a restart, the same on every engine. `model` is its
 //! other half: random operations against an in-memory model.
 
+use evenkeel_store::{
+    CommitError, EventKind, Key, Lagged, ListQuery, Precondition, Resource, Revision, Scope, Store,
+};
+
 use crate::common::{
     homes::{Home, Opened, engines},
     *,
-};
-use evenkeel_store::{
-    CommitError, EventKind, Key, Lagged, ListQuery, Precondition, Resource, Revision, Scope, Store,
 };
 
 fn paths(store: &Store, scope: &Scope, query: &ListQuery) -> Vec<String> {

@@ -2,12 +2,13 @@
 
 use std::{path::Path, time::Duration};
 
-use crate::common::*;
 use bytes::Bytes;
 use evenkeel_store::{
     EventKind, ListQuery, OpenError, Revision, Scope, Store, StoreOptions, restore,
     restore::REVISION_GAP,
 };
+
+use crate::common::*;
 
 const FILE: &str = "store.redb";
 

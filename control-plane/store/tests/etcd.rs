@@ -4,13 +4,14 @@
 
 use std::time::Duration;
 
-use crate::common::{
-    etcd::{Etcd, Proxy, free, open, options_for, recovered, shared},
-    *,
-};
 use evenkeel_store::{
     CommitError, Key, ListQuery, OpenError, Resource, Store,
     engine::etcd::{EtcdOptions, Login, Retention},
+};
+
+use crate::common::{
+    etcd::{Etcd, Proxy, free, open, options_for, recovered, shared},
+    *,
 };
 
 /// Waits until a store sees what another wrote.

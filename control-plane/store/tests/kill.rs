@@ -7,8 +7,9 @@ use std::{
     process::{Command, Stdio},
 };
 
-use crate::common::*;
 use evenkeel_store::{EventKind, Key, Revision, Store};
+
+use crate::common::*;
 
 const DIRECTORY: &str = "EVENKEEL_STORE_KILL_DIR";
 const ROUND: &str = "EVENKEEL_STORE_KILL_ROUND";

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use crate::common::{homes::engines, *};
 use evenkeel_store::Store;
 use tokio::time::Instant;
+
+use crate::common::{homes::engines, *};
 
 /// Waits for something that another store shows soon.
 async fn soon<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
@@ -47,10 +48,10 @@ async fn who_is_alone_leads_at_once_and_decides() {
 
 #[cfg(feature = "etcd")]
 mod shared {
-    use crate::common::etcd::{Proxy, open, options_for, shared};
     use evenkeel_store::CommitError;
 
     use super::*;
+    use crate::common::etcd::{Proxy, open, options_for, shared};
 
     #[tokio::test]
     async fn one_leads_and_the_next_one_does_as_soon_as_it_resigns() {

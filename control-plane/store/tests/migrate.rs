@@ -1,7 +1,8 @@
 //! Everything arrives in another store, and nothing is mistaken for what was there before.
 
-use crate::common::{homes::Home, *};
 use evenkeel_store::{MigrateError, migrate, migrate_into};
+
+use crate::common::{homes::Home, *};
 
 #[tokio::test]
 async fn everything_arrives_on_every_engine_and_comes_back() {

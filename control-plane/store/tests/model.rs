@@ -3,11 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::common::{homes::Home, *};
 use evenkeel_store::{
     CommitError, EventKind, ListQuery, Precondition, Revision, Scope, Store, StoreOptions, Watch,
 };
 use proptest::prelude::*;
+
+use crate::common::{homes::Home, *};
 
 #[derive(Clone, Debug)]
 enum Op {

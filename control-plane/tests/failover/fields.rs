@@ -3,8 +3,8 @@
 
 use std::{collections::BTreeSet, path::Path};
 
-use evenkeel_control_plane::kinds;
-use evenkeel_shared::{policy::PropagationSpec, shape::Shape};
+use evenkeel_kinds;
+use evenkeel_shared::{openapi::Shape, policy::PropagationSpec};
 use serde_json::{Value, json};
 
 use crate::failover::world::{ROW, World};
@@ -470,7 +470,7 @@ fn table() -> Vec<(&'static str, Fate)> {
 /// Regression: each was accepted, and made no difference beside the others.
 #[test]
 fn fields_that_have_no_effect_together_are_refused_or_warned_of() {
-    let kinds = kinds::fleet();
+    let kinds = evenkeel_kinds::fleet();
     let policies = kinds.iter().find(|kind| kind.kind == "PropagationPolicy");
     let strategy = &policies.expect("it is served").strategy;
     let spread = json!([{"maxSkew": 1, "topologyKey": "topology.kubernetes.io/zone", "whenUnsatisfiable": "DoNotSchedule"}]);
@@ -635,7 +635,7 @@ fn outcome(spec: &Value) -> String {
 #[test]
 fn every_field_that_is_accepted_does_something() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let kinds = kinds::fleet();
+    let kinds = evenkeel_kinds::fleet();
     let policies = kinds.iter().find(|kind| kind.kind == "PropagationPolicy");
     let strategy = &policies.expect("it is served").strategy;
     let refused = |spec: &Value| -> Vec<String> {

@@ -2,8 +2,8 @@
 
 mod fields;
 mod overriders;
-mod pains;
 mod placing;
+mod regressions;
 mod schedules;
 mod spread;
 mod world;

@@ -3,12 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use evenkeel_control_plane::{
-    clusters::taints::{Conditions, apply as taint, asked},
-    propagation::overrides::{Policy, apply, in_order},
-};
+use evenkeel_control_plane::controllers::cluster::taints::{Conditions, apply as taint, asked};
 use evenkeel_placement::{claim::Template, fleet::ClusterView};
-use evenkeel_shared::{overrides::OverrideSpec, policy::ClusterTaintPolicySpec, shape::Shape};
+use evenkeel_propagation::overrides::{Policy, apply, in_order};
+use evenkeel_shared::{openapi::Shape, overrides::OverrideSpec, policy::ClusterTaintPolicySpec};
 use serde_json::{Value, json};
 
 use crate::failover::fields::leaves;

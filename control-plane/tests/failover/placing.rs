@@ -1,8 +1,8 @@
 //! What users of other systems met with where workloads are placed, each with what is right. The numbers are those of issues
 //! of the reference.
 
-use evenkeel_control_plane::failover::Rules;
-use evenkeel_shared::{policy::PropagationSpec, stamps, validate};
+use evenkeel_propagation::failover::Rules;
+use evenkeel_shared::{policy::PropagationSpec, validate, well_known};
 use k8s_openapi::{api::core::v1::Taint, apimachinery::pkg::apis::meta::v1::Time};
 use serde_json::{Value, json};
 
@@ -250,7 +250,7 @@ fn replicas_that_are_taken_over_are_there_before_the_old_ones_go() {
     assert_eq!(world.shares(), [4, 4]);
     world.members[0].taints.push(Taint {
         key: "drain".into(),
-        effect: stamps::NO_EXECUTE.into(),
+        effect: well_known::NO_EXECUTE.into(),
         ..Taint::default()
     });
     world.dirty = true;

@@ -1,7 +1,7 @@
 //! The spread of what runs is kept over time: few replicas at a time, new ones first, and an end to it.
 
-use evenkeel_control_plane::failover::moves::{Stage, What};
-use evenkeel_shared::stamps;
+use evenkeel_propagation::failover::eviction::{Stage, What};
+use evenkeel_shared::well_known;
 use k8s_openapi::api::core::v1::Taint;
 use serde_json::{Value, json};
 
@@ -25,7 +25,7 @@ fn lopsided(spec: &Value) -> World {
     assert_eq!(world.regions(), [4, 4]);
     let drain = Taint {
         key: "drain".into(),
-        effect: stamps::NO_EXECUTE.into(),
+        effect: well_known::NO_EXECUTE.into(),
         ..Taint::default()
     };
     for at in [0, 2] {

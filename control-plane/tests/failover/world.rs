@@ -7,27 +7,25 @@ use std::{
     time::Duration,
 };
 
-use evenkeel_control_plane::{
+use evenkeel_control_plane::controllers::cluster_health::{conditions, evaluate::Ready};
+use evenkeel_placement::fleet::{ClusterView, Resources};
+use evenkeel_propagation::{
+    binding::Claim,
     failover::{
         Gate, Rules, Situation,
-        gate::{Limiter, brakes},
-        moves::{Move, What},
+        eviction::{Move, What},
+        handover,
+        limiter::{Limiter, brakes},
+        observed::Returned,
         rebalance,
-        scene::Returned,
-        shares,
     },
-    liveness::{change, verdict::Ready},
-    propagation::{
-        binding::Claim,
-        decide::{Action, Plan, Snapshot, plan},
-    },
+    plan::{Action, Plan, Snapshot, plan},
 };
-use evenkeel_placement::fleet::{ClusterView, Resources};
 use evenkeel_shared::{
     binding::ResourceBinding,
     cluster::ResourceSummary,
     policy::{PropagationSpec, PurgeMode},
-    stamps,
+    well_known,
     work::{Work, WorkStatus},
 };
 use jiff::Timestamp;
@@ -320,7 +318,7 @@ impl World {
                     let manifest = &work.spec.workload.manifests[0];
                     let replicas = manifest["spec"]["replicas"].as_i64().unwrap();
                     let notes = &manifest["metadata"]["annotations"];
-                    let generation = notes[stamps::TEMPLATE_GENERATION_ANNOTATION].as_str();
+                    let generation = notes[well_known::TEMPLATE_GENERATION_ANNOTATION].as_str();
                     let generation = generation.unwrap().parse().unwrap();
                     let healthy_at = match member.copy {
                         Some(copy) if copy.replicas >= replicas => copy.healthy_at,
@@ -382,7 +380,8 @@ impl World {
             let says = if ready { Ready::True } else { Ready::Unknown };
             let turned = member.ready != ready;
             member.ready = ready;
-            if let Some(taints) = change::taints(&member.taints, says, self.rules.enabled, wall) {
+            if let Some(taints) = conditions::taints(&member.taints, says, self.rules.enabled, wall)
+            {
                 member.taints = taints;
                 self.dirty = true;
             }
@@ -623,7 +622,7 @@ impl World {
                 surge += replicas;
             }
             let notes = work.metadata.annotations.as_ref();
-            if notes.is_some_and(|notes| notes.contains_key(shares::ANNOTATION)) {
+            if notes.is_some_and(|notes| notes.contains_key(handover::ANNOTATION)) {
                 let placed = clusters.iter().find(|target| target.name == *cluster);
                 surge += replicas - placed.map_or(0, |target| i64::from(target.replicas));
             }

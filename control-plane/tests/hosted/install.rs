@@ -4,16 +4,15 @@ use std::{sync::Arc, time::Duration};
 
 use evenkeel_api::{
     Server,
-    access::{
+    auth::{
         Attributes, Authenticator, Authorizer, BadCredential, Credentials, Decision, MASTERS,
         UserInfo,
     },
     kind::Registry,
-    local::{Client, Preconditions},
+    loopback::{Client, Preconditions},
 };
 use evenkeel_control_plane::{
-    access::prepare,
-    kinds,
+    auth::prepare,
     pki::{Pki, PkiOptions},
 };
 use evenkeel_hosted::provider::Access;
@@ -23,10 +22,8 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use crate::hosted::{
-    house::{House, condition},
-    is_active,
-};
+use super::fixture::{House, condition};
+use crate::hosted::is_active;
 
 const TOKEN: &str = "marked-way-in";
 const SOON: Duration = Duration::from_secs(20);
@@ -93,8 +90,8 @@ async fn an_agent_is_brought_and_its_token_goes_when_it_has_joined_until_its_clu
     let address = listener.local_addr().expect("an address");
     let dirs = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
     let inside = pki(&dirs[0], address);
-    let store = Store::in_memory(StoreOptions::new(kinds::attributes()));
-    let registry = Arc::new(Registry::new(kinds::kubernetes()));
+    let store = Store::in_memory(StoreOptions::new(evenkeel_kinds::attributes()));
+    let registry = Arc::new(Registry::new(evenkeel_kinds::kubernetes()));
     let server = Server::builder(store, registry)
         .namespaces(Resource::new("", "namespaces"))
         .authenticator(Arc::new(OneToken))

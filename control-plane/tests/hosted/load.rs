@@ -6,9 +6,9 @@ use evenkeel_shared::hosted::Provider;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::hosted::{
-    house::{House, INTERVAL},
-    sky::Mood,
+use super::{
+    fake_cloud::Mood,
+    fixture::{House, INTERVAL},
 };
 
 /// Puts `count` imported clusters of EKS and as many of GKE into both the clouds and the API.

@@ -1,10 +1,10 @@
 //! The controller of hosted clusters over clouds that do as they are told, in paused time.
 
-mod house;
+mod fake_cloud;
+mod fixture;
 mod install;
 mod load;
-mod refusals;
-mod sky;
+mod rejections;
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use self::{
-    house::{House, INTERVAL, condition},
-    sky::Mood,
+    fake_cloud::Mood,
+    fixture::{House, INTERVAL, condition},
 };
 
 const SOON: Duration = Duration::from_secs(3);

@@ -13,7 +13,7 @@ pub use self::{
     debounce::{Debounce, Decision, Published, Thresholds},
     probe::Observation,
 };
-use crate::{condition, stamps::READY};
+use crate::{condition, well_known::READY};
 
 /// The Ready condition after an observation. While a change is held back, the published one stays and its message
 /// tells of the change.

@@ -1,6 +1,8 @@
 //! What the answer of an API server's health endpoint means.
 
-use crate::stamps::{REASON_CLUSTER_NOT_REACHABLE, REASON_CLUSTER_NOT_READY, REASON_CLUSTER_READY};
+use crate::well_known::{
+    REASON_CLUSTER_NOT_REACHABLE, REASON_CLUSTER_NOT_READY, REASON_CLUSTER_READY,
+};
 
 /// Most of an unhappy answer that is worth reading, in bytes.
 pub const LONGEST_ANSWER: usize = 64 * 1024;

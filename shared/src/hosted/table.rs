@@ -283,17 +283,17 @@ macro_rules! config {
             )*];
         }
 
-        impl crate::shape::Shape for $Name {
+        impl crate::openapi::Shape for $Name {
             fn shape() -> serde_json::Value {
                 let fields = vec![$( (
                     $text.to_owned(),
                     crate::hosted::table::schema(
                         <$type as crate::hosted::table::Formed>::FORM,
-                        <$type as crate::shape::Shape>::shape(),
+                        <$type as crate::openapi::Shape>::shape(),
                     ),
-                    crate::shape::docs!($(#[$($field_meta)*])*).to_owned(),
+                    crate::openapi::docs!($(#[$($field_meta)*])*).to_owned(),
                 ), )*];
-                crate::shape::structure(crate::shape::docs!($(#[$($meta)*])*), fields)
+                crate::openapi::structure(crate::openapi::docs!($(#[$($meta)*])*), fields)
             }
         }
 

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::{api::core::v1::Taint, apimachinery::pkg::apis::meta::v1::ObjectMeta};
 
-use super::{Word, faults, shown, url};
+use super::{Word, faults, names, shown, url};
 use crate::{
     cluster::{Cluster, ClusterSpec, LocalSecretReference, ResourceModel, SyncMode},
     field::FieldError,
     quantity::Quantity,
-    stamps, syntax,
+    well_known,
 };
 
 /// The longest name of a cluster, in bytes: room for the prefix of its namespace.
@@ -86,7 +86,7 @@ fn name(name: &str) -> Vec<FieldError> {
         let why = format!("must be no more than {NAME_MAX} characters");
         return vec![FieldError::invalid(path, &name.into(), &why)];
     }
-    faults(path, name, &syntax::dns_label(name))
+    faults(path, name, &names::dns_label(name))
 }
 
 fn spec(spec: &ClusterSpec) -> Vec<FieldError> {
@@ -125,7 +125,7 @@ fn spec(spec: &ClusterSpec) -> Vec<FieldError> {
         ("spec.provider", &spec.provider),
         ("spec.region", &spec.region),
     ] {
-        errors.extend(faults(path, value, &syntax::label_value(value)));
+        errors.extend(faults(path, value, &names::label_value(value)));
     }
     if !spec.zone.is_empty() && !spec.zones.is_empty() {
         let why = "zone and zones cannot co-exist";
@@ -134,13 +134,13 @@ fn spec(spec: &ClusterSpec) -> Vec<FieldError> {
         errors.extend(faults(
             "spec.zone",
             &spec.zone,
-            &syntax::label_value(&spec.zone),
+            &names::label_value(&spec.zone),
         ));
         for (i, zone) in spec.zones.iter().enumerate() {
             errors.extend(faults(
                 &format!("spec.zones[{i}]"),
                 zone,
-                &syntax::label_value(zone),
+                &names::label_value(zone),
             ));
         }
     }
@@ -172,21 +172,21 @@ fn taints(taints: &[Taint]) -> Vec<FieldError> {
         errors.extend(faults(
             &key_path,
             &taint.key,
-            &syntax::qualified_name(&taint.key),
+            &names::qualified_name(&taint.key),
         ));
         let value = taint.value.as_deref().unwrap_or_default();
         errors.extend(faults(
             &format!("{path}.value"),
             value,
-            &syntax::label_value(value),
+            &names::label_value(value),
         ));
         match taint.effect.as_str() {
             "" => errors.push(FieldError::required(format!("{path}.effect"), "")),
-            stamps::NO_SCHEDULE | stamps::NO_EXECUTE => {}
+            well_known::NO_SCHEDULE | well_known::NO_EXECUTE => {}
             other => errors.push(FieldError::not_supported(
                 format!("{path}.effect"),
                 &other.into(),
-                &[stamps::NO_SCHEDULE, stamps::NO_EXECUTE],
+                &[well_known::NO_SCHEDULE, well_known::NO_EXECUTE],
             )),
         }
         if !seen.insert((&taint.key, &taint.effect)) {

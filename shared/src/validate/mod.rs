@@ -1,21 +1,21 @@
 //! The rules that objects of the fleet must keep, with the reference's words and places where it has them.
 //!
-//! Types are right when these run: [`crate::read`] sees to that.
+//! Types are right when these run: [`crate::decode`] sees to that.
 
-mod cluster;
+pub mod cluster;
+pub mod names;
 mod overrides;
 mod placement;
 mod policy;
 mod url;
 
-use serde_json::Value;
-
 pub use cluster::{cluster, cluster_update};
 pub use overrides::override_policy;
 pub use placement::{affinity, placement};
 pub use policy::{propagation_policy, taint_policy};
+use serde_json::Value;
 
-use crate::{binding::ResourceBindingSpec, field::FieldError, syntax, work::WorkSpec};
+use crate::{binding::ResourceBindingSpec, field::FieldError, work::WorkSpec};
 
 /// The rules of a Work's spec: every manifest says what it is.
 pub fn work(spec: &WorkSpec) -> Vec<FieldError> {
@@ -146,8 +146,8 @@ pub(crate) fn labels<'a>(
 ) -> Vec<FieldError> {
     let mut errors = Vec::new();
     for (key, value) in labels {
-        errors.extend(faults(path, key, &syntax::qualified_name(key)));
-        errors.extend(faults(path, value, &syntax::label_value(value)));
+        errors.extend(faults(path, key, &names::qualified_name(key)));
+        errors.extend(faults(path, value, &names::label_value(value)));
     }
     errors
 }
@@ -158,7 +158,7 @@ pub(crate) fn annotation_keys<'a>(
     keys: impl IntoIterator<Item = &'a String>,
 ) -> Vec<FieldError> {
     keys.into_iter()
-        .flat_map(|key| faults(path, key, &syntax::qualified_name(&key.to_lowercase())))
+        .flat_map(|key| faults(path, key, &names::qualified_name(&key.to_lowercase())))
         .collect()
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::{NodeSelectorRequirement, TopologySpreadConstraint};
 
-use super::{faults, known, shown};
+use super::{faults, known, names, shown};
 use crate::{
     field::FieldError,
     placement::{
@@ -12,7 +12,6 @@ use crate::{
         ReplicaSchedulingStrategy, ReplicaSchedulingType, SpreadConstraint, SpreadField,
         WorkloadAffinity,
     },
-    syntax,
 };
 
 /// The rules of a placement at `path` (`spec.placement`).
@@ -134,7 +133,7 @@ fn terms(placement: &Placement, list: &str) -> Vec<FieldError> {
         errors.extend(faults(
             &path,
             &term.affinity_name,
-            &syntax::qualified_name(&term.affinity_name),
+            &names::qualified_name(&term.affinity_name),
         ));
         errors.extend(affinity(&term.affinity, &path));
         errors.extend(overflow(term, &format!("{path}.overflowAffinities")));
@@ -176,7 +175,7 @@ fn overflow(term: &ClusterAffinityTerm, path: &str) -> Vec<FieldError> {
         let path = format!("{path}[{i}]");
         let name_path = format!("{path}.affinityName");
         let name = &overflow.affinity_name;
-        errors.extend(faults(&name_path, name, &syntax::qualified_name(name)));
+        errors.extend(faults(&name_path, name, &names::qualified_name(name)));
         if !names.insert(name) {
             errors.push(FieldError::invalid(
                 name_path,
@@ -244,7 +243,7 @@ fn workload(workload: &WorkloadAffinity, path: &str) -> Vec<FieldError> {
         if let Some(term) = term {
             let path = format!("{path}.{field}.groupByLabelKey");
             let key = &term.group_by_label_key;
-            errors.extend(faults(&path, key, &syntax::qualified_name(key)));
+            errors.extend(faults(&path, key, &names::qualified_name(key)));
         }
     }
     if let (Some(near), Some(away)) = (&workload.affinity, &workload.anti_affinity)
@@ -278,7 +277,7 @@ fn topology(constraint: &TopologySpreadConstraint, path: &str) -> Vec<FieldError
         errors.extend(faults(
             &key_path,
             &constraint.topology_key,
-            &syntax::qualified_name(&constraint.topology_key),
+            &names::qualified_name(&constraint.topology_key),
         ));
     }
     if !matches!(

@@ -1,13 +1,13 @@
 //! Propagation and taint policies.
 
-use super::{faults, known, placement, shown};
+use super::{faults, known, names, placement, shown};
 use crate::{
     field::FieldError,
     policy::{
         ApplicationFailoverBehavior, ClusterTaintPolicySpec, FailoverBehavior, PreemptionBehavior,
         PropagationSpec, PurgeMode, ResourceSelector, StatePreservation,
     },
-    stamps, syntax,
+    well_known,
 };
 
 /// The rules of a propagation policy; `namespace` is empty for a cluster-wide one.
@@ -167,7 +167,7 @@ fn preservation(state: Option<&StatePreservation>, path: &str) -> Vec<FieldError
     for (i, rule) in rules.iter().enumerate() {
         let path = format!("{path}.statePreservation.rules[{i}].aliasLabelName");
         let name = &rule.alias_label_name;
-        errors.extend(faults(&path, name, &syntax::qualified_name(name)));
+        errors.extend(faults(&path, name, &names::qualified_name(name)));
     }
     errors
 }
@@ -180,7 +180,7 @@ pub fn taint_policy(spec: &ClusterTaintPolicySpec, allow_no_execute: bool) -> Ve
     }
     for (i, taint) in spec.taints.iter().enumerate() {
         let path = format!("spec.taints[{i}]");
-        if taint.effect == stamps::NO_EXECUTE && !allow_no_execute {
+        if taint.effect == well_known::NO_EXECUTE && !allow_no_execute {
             let why = "Configuring taint with NoExecute effect is not allowed, this capability must be explicitly enabled by administrators through command-line flags";
             errors.push(FieldError::forbidden(path.as_str(), why));
         }

@@ -10,7 +10,7 @@ use http_body_util::BodyExt;
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::Instant};
 
-use super::{objects, way::Way};
+use super::{endpoint::Way, objects};
 use crate::{
     clock,
     wire::{Answer, Connection, WireError},

@@ -6,8 +6,7 @@ use super::{
     ControlPlane, Folder, ServiceAccount, Target, eventually, free_port,
     process::{Process, program},
 };
-
-use crate::authority::Identity;
+use crate::ca::Identity;
 
 /// A running agent.
 pub struct Agent {

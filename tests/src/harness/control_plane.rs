@@ -16,7 +16,7 @@ use super::{
     process::{Process, program},
 };
 use crate::{
-    authority::{Authority, Identity, Validity, client_config},
+    ca::{Authority, Identity, Validity, client_config},
     wire::Endpoint,
 };
 

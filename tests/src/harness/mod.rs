@@ -7,10 +7,12 @@
 
 pub mod agent;
 pub mod control_plane;
-pub mod dial;
 pub mod disk;
 pub mod ensemble;
 pub mod etcd;
+pub mod faketime;
+pub mod fencing;
+pub mod invariants;
 pub mod kubectl;
 pub mod link;
 pub mod machine;
@@ -20,17 +22,16 @@ pub mod rbac;
 pub mod server;
 pub mod skip;
 pub mod target;
-pub mod terms;
 pub mod transcript;
 pub mod wait;
-pub mod witness;
 
 use std::path::{Path, PathBuf};
 
 pub use agent::Agent;
 pub use control_plane::{ControlPlane, Timings};
-pub use dial::Dial;
 pub use ensemble::{Ensemble, Fault};
+pub use faketime::Dial;
+pub use invariants::{Limits, Witness};
 pub use kubectl::Kubectl;
 pub use link::Link;
 pub use machine::Machine;
@@ -38,7 +39,6 @@ pub use pod::ServiceAccount;
 pub use server::{Case, On, Server};
 pub use target::Target;
 pub use wait::{eventually, throughout};
-pub use witness::{Limits, Witness};
 
 /// The folder of one test.
 pub struct Folder(tempfile::TempDir);

@@ -3,21 +3,21 @@
 use std::sync::Arc;
 
 use evenkeel_api::{
-    access::{
+    auth::{
         Admission, Authenticator, Authorizer,
         masters::Masters,
         rbac::{Rbac, RbacAdmission},
-        reviews,
-        serviceaccount::{self, ServiceAccounts, keys::Keys},
+        reviews, serviceaccount,
+        serviceaccount::{ServiceAccounts, keys::Keys},
         statictoken::StaticTokens,
     },
-    failure::Failure,
     kind::Kind,
-    local::Client,
+    loopback::Client,
+    status::Failure,
 };
 use evenkeel_control_plane::{
-    access::{defaults, keys},
-    clock, kinds,
+    auth::{defaults, keys},
+    clock,
 };
 use evenkeel_store::Store;
 use futures::{FutureExt, future::BoxFuture};
@@ -55,7 +55,7 @@ impl Access {
             Arc::new([Arc::new(Masters) as _, Arc::clone(&rbac) as _]);
         let mut served = reviews::kinds(Arc::clone(&authenticators), &authorizers);
         let tokens = serviceaccount::action(store.clone(), keys);
-        served.push(kinds::service_accounts(tokens));
+        served.push(evenkeel_kinds::service_accounts(tokens));
         Self {
             authenticators,
             authorizers,

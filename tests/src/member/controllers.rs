@@ -3,9 +3,9 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use evenkeel_api::{
-    failure::Failure,
     kind::Kind,
-    local::{Client, Preconditions},
+    loopback::{Client, Preconditions},
+    status::Failure,
 };
 use evenkeel_store::{
     Change, CommitError, Key, Precondition, Revision, Scope, Store, Watch, Write,

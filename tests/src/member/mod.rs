@@ -22,18 +22,18 @@ use std::{io, net::SocketAddr, sync::Arc};
 
 use evenkeel_api::{
     Server, VersionInfo,
-    access::{AUTHENTICATED, MASTERS, UserInfo, statictoken::StaticTokens},
-    definition::Definitions,
+    auth::{AUTHENTICATED, MASTERS, UserInfo, statictoken::StaticTokens},
+    crd::Definitions,
     kind::Registry,
-    local::Client,
+    loopback::Client,
 };
 use evenkeel_store::{Change, Key, Precondition, Resource, Store, StoreOptions, Write};
+use population::Population;
+use switches::Switches;
 use tokio::net::TcpListener;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::{authority::Authority, clock};
-use population::Population;
-use switches::Switches;
+use crate::{ca::Authority, clock};
 
 /// The version that members say they are.
 pub const KUBERNETES_VERSION: &str = "v1.36.2";
@@ -103,12 +103,10 @@ impl Member {
     pub async fn start(options: MemberOptions) -> Result<Self, StartError> {
         let authority = Authority::new(&format!("{} ca", options.name))?;
         let identity = authority.server(&[options.bind.ip(), [127, 0, 0, 1].into()])?;
-        let tls = crate::authority::server_config(&identity)?;
+        let tls = crate::ca::server_config(&identity)?;
         let token = format!("{:032x}", rand::random::<u128>());
-        let store = Store::in_memory(StoreOptions::new(
-            evenkeel_control_plane::kinds::attributes(),
-        ));
-        let registry = Arc::new(Registry::new(evenkeel_control_plane::kinds::kubernetes()));
+        let store = Store::in_memory(StoreOptions::new(evenkeel_kinds::attributes()));
+        let registry = Arc::new(Registry::new(evenkeel_kinds::kubernetes()));
         populate(&store, &registry, &options.population).await?;
 
         let switches = Switches::default();
@@ -127,7 +125,7 @@ impl Member {
             .admission(access.admission)
             .admission(Arc::new(webhook::Webhook(switches.clone())))
             .namespaces(Resource::new("", "namespaces"))
-            .openapi(evenkeel_control_plane::kinds::definitions())
+            .openapi(evenkeel_kinds::definitions())
             .version(VersionInfo {
                 major: "1".into(),
                 minor: "36".into(),

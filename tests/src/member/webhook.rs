@@ -1,8 +1,8 @@
 //! A mutating admission webhook, as many clusters have them: a mirror for images, and a sidecar.
 
 use evenkeel_api::{
-    access::{Admission, Attributes, UserInfo},
-    failure::Failure,
+    auth::{Admission, Attributes, UserInfo},
+    status::Failure,
 };
 use serde_json::{Value, json};
 

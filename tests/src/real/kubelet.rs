@@ -8,9 +8,9 @@
 //! | anything else | runs and is Ready, or succeeds if a Job owns it |
 
 use evenkeel_member::{
-    call::{Caller, Failure},
-    follow::{Event, Sink, Target, follow},
+    client::{Caller, Failure},
     metrics::Metrics,
+    watcher::{Event, Sink, Target, follow},
 };
 use serde_json::{Value, json};
 

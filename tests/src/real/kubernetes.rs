@@ -6,7 +6,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{kubelet, objects::Objects};
 use crate::{
-    authority::Authority,
+    ca::Authority,
     clock,
     harness::{Folder, control_plane::client_of, eventually, free_port, process::Process, skip},
     member::population::Population,

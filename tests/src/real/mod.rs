@@ -4,14 +4,14 @@
 //! - `kubelet`: a fake kubelet for its nodes
 //! - [`cleanup`]: deletes what a test created in a cluster that outlives the test
 //! - [`objects`]: objects by their paths
-//! - [`gate`]: a proxy in front of a cluster that can be broken
+//! - [`proxy`]: a proxy in front of a cluster that can be broken
 
 pub mod cleanup;
-pub mod gate;
 mod kubelet;
 pub mod kubernetes;
 pub mod objects;
+pub mod proxy;
 
 pub use cleanup::Cleanup;
-pub use gate::Gate;
 pub use kubernetes::Kubernetes;
+pub use proxy::Gate;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use evenkeel_tests::{
-    authority::Validity,
+    ca::Validity,
     harness::{Agent, ControlPlane, Target, eventually, throughout},
 };
 use jiff::SignedDuration;

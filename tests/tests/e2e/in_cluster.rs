@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use evenkeel_tests::{
-    authority::Validity,
+    ca::Validity,
     harness::{Agent, ControlPlane, ServiceAccount, Target, eventually, throughout},
     real::objects::Objects,
 };

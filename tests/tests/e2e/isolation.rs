@@ -274,7 +274,7 @@ async fn an_agent_gets_no_certificate_for_another_name() {
         ("master", "system:karmada:agent:alpha", "system:masters"),
         ("admin", "evenkeel-admin", "system:masters"),
     ] {
-        let request = evenkeel_tests::authority::request(common, organization).unwrap();
+        let request = evenkeel_tests::ca::request(common, organization).unwrap();
         let body = json!({
             "apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest", "metadata": {"name": name},
             "spec": {

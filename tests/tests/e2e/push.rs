@@ -11,9 +11,9 @@ use k8s_openapi::api::apps::v1::Deployment;
 use kube::api::{Api, DeleteParams};
 use serde_json::{Value, json};
 
+use super::cluster_health::tainted;
 use crate::e2e::{
     ARRIVES, JOINS,
-    liveness::tainted,
     placement::{policies, policy},
     propagation::{arrives, deployment, deployments_path},
 };

@@ -4,11 +4,8 @@ use std::time::Duration;
 
 use evenkeel_tests::{
     harness::{
-        Agent, ControlPlane, Link, Target, Timings,
-        etcd::Etcd,
-        eventually,
-        terms::{self, Record},
-        throughout,
+        Agent, ControlPlane, Link, Target, Timings, etcd::Etcd, eventually, fencing,
+        fencing::Record, throughout,
     },
     member::front::Network,
 };
@@ -213,7 +210,7 @@ async fn a_leader_that_is_stopped_hands_over_at_once() {
 /// Regression: the times last heard were written by one that led no more, over those of the one that did.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_stood_still_changes_nothing_when_it_goes_on() {
-    let flags = terms::talkative();
+    let flags = fencing::talkative();
     let etcd = Etcd::start_with(&flags);
     let flag = etcd.flag();
     let mut first = ControlPlane::start_with(Timings::SHORT, &[&flag]).await;

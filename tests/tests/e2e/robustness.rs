@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use evenkeel_tests::{
-    authority::{Authority, Validity, client_config},
+    ca::{Authority, Validity, client_config},
     harness::ControlPlane,
 };
 use http::{Method, StatusCode};

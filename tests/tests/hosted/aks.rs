@@ -10,7 +10,7 @@ use evenkeel_hosted::{
 use evenkeel_shared::hosted::Provider;
 use serde_json::{Value, json};
 
-use crate::hosted::ground::{Client, Ground, config, pool};
+use super::clouds::{Client, Ground, config, pool};
 
 fn client(ground: &Ground) -> Client<'_> {
     ground.client(Provider::Aks, &config(Provider::Aks, "c"))

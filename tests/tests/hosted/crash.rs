@@ -4,10 +4,10 @@
 use evenkeel_shared::hosted::Provider;
 use serde_json::{Value, json};
 
-use crate::hosted::{
-    desk::{Desk, Office},
-    ground::{Ground, config, pool},
-    life::{of_pool, there, words},
+use super::{
+    clouds::{Ground, config, pool},
+    fixture::{Desk, Office},
+    lifecycle::{of_pool, there, words},
 };
 
 /// An operation: what is done here, and what the cloud is to be asked for, once each.
@@ -100,7 +100,7 @@ async fn every_step(provider: Provider) {
             let mut desk = desk.copy(&ground).await;
             desk.edit(|config| edit(config, provider)).await;
             let wanted = desk.config().await;
-            let died = dies(&mut desk, steps, crate::hosted::desk::is_settled).await;
+            let died = dies(&mut desk, steps, super::fixture::is_settled).await;
             assert_eq!(
                 ground.accepted(),
                 requests,
@@ -171,7 +171,7 @@ async fn every_step_of_creation_and_deletion() {
         for steps in 0.. {
             let ground = Ground::new().await;
             let mut desk = Desk::new(&office, &ground, provider, config(provider, "c")).await;
-            let died = dies(&mut desk, steps, crate::hosted::desk::is_settled).await;
+            let died = dies(&mut desk, steps, super::fixture::is_settled).await;
             assert_eq!(
                 ground.accepted(),
                 created,

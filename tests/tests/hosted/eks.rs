@@ -11,7 +11,7 @@ use evenkeel_shared::hosted::Provider;
 use evenkeel_tests::cloud::Edit;
 use serde_json::{Value, json};
 
-use crate::hosted::ground::{Client, Ground, MARK};
+use super::clouds::{Client, Ground, MARK};
 
 fn config() -> Value {
     json!({"displayName": "c", "region": "eu-west-1", "imported": false})

@@ -10,7 +10,7 @@ use evenkeel_hosted::{
 use evenkeel_shared::hosted::Provider;
 use serde_json::{Value, json};
 
-use crate::hosted::ground::{Client, Ground, MARK, config, pool};
+use super::clouds::{Client, Ground, MARK, config, pool};
 
 fn client(ground: &Ground) -> Client<'_> {
     ground.client(Provider::Gke, &config(Provider::Gke, "c"))

@@ -3,10 +3,10 @@
 use evenkeel_shared::hosted::Provider;
 use serde_json::{Value, json};
 
-use crate::hosted::{
-    desk::{Desk, Office, condition},
-    ground::{Ground, config, pool},
-    life::{of_pool, there, words},
+use super::{
+    clouds::{Ground, config, pool},
+    fixture::{Desk, Office, condition},
+    lifecycle::{of_pool, there, words},
 };
 
 /// rancher#37681: a cluster with routes of its own can be edited: what only its creation can say is not said again.

@@ -4,15 +4,15 @@
 
 mod absent;
 mod aks;
+mod clouds;
 mod crash;
-mod desk;
 mod eks;
+mod fixture;
 mod gke;
-mod ground;
 mod inherited;
-mod life;
-mod machines;
+mod launch_templates;
+mod lifecycle;
 mod moto;
-mod pains;
 mod recordings;
-mod refusals;
+mod regressions;
+mod rejections;

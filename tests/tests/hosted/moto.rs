@@ -7,7 +7,7 @@ use std::{process::Stdio, time::Duration};
 use bytes::Bytes;
 use evenkeel_cloud::{
     clouds::Providers,
-    surroundings::Surroundings,
+    env::Surroundings,
     transport::{Http, Limits, Trust},
 };
 use evenkeel_hosted::provider::{Clouds, Target};
@@ -17,7 +17,7 @@ use http::{Method, Request};
 use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 
-use crate::hosted::desk::{Connect, Desk, Office, condition};
+use super::fixture::{Connect, Desk, Office, condition};
 
 /// How long moto may take to be there.
 const START: Duration = Duration::from_mins(1);

@@ -10,7 +10,7 @@ use evenkeel_cloud::{
 use http::Request;
 use serde_json::{Value, json};
 
-use crate::hosted::ground::{CLUSTER, Ground};
+use super::clouds::{CLUSTER, Ground};
 
 fn recorded(name: &str) -> Value {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("data/hosted");

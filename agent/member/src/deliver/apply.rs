@@ -1,25 +1,27 @@
 //! Applies one manifest to the member.
 
 use evenkeel_shared::{
-    stamps::{CONFLICT_OVERWRITE, CONFLICT_RESOLUTION_ANNOTATION},
+    well_known::{CONFLICT_OVERWRITE, CONFLICT_RESOLUTION_ANNOTATION},
     work::Work,
 };
 use serde_json::Value;
 
 use super::{
     autoscaler,
-    claim::{Claim, belongs_to, claim, placed_by},
     conflict::{Conflict, conflict},
-    discretion::discreet,
     duplicate_keys, job, managed_fields,
     manifest::{ObjectKey, digest, unmarked},
-    member::{self, Served, scoped},
+    member,
+    member::{Served, scoped},
+    ownership::{Claim, belongs_to, claim, placed_by},
     reconcile::{Pass, Placed, Reconciler},
+    redact::discreet,
     reflect::reflect,
-    retention, tombstone,
-    verdict::Fate,
+    retention,
+    status::Fate,
+    tombstone,
 };
-use crate::call::Failure;
+use crate::client::Failure;
 
 /// The attempts at writes that are conditional on a resourceVersion, which a controller's status update outdates.
 const ATTEMPTS: usize = 5;

@@ -7,8 +7,8 @@ use tokio::sync::mpsc;
 
 use super::manifest::ObjectKey;
 use crate::{
-    call::{Caller, Failure},
-    follow::{Event, Sink, Target, escape},
+    client::{Caller, Failure},
+    watcher::{Event, Sink, Target, escape},
 };
 
 /// The fields of a HorizontalPodAutoscaler that retention needs.

@@ -2,7 +2,7 @@
 
 use kube::core::Status;
 
-use crate::call::Failure;
+use crate::client::Failure;
 
 /// The reason of a cause that names a field and its holder.
 const FIELD_HELD: &str = "FieldManagerConflict";

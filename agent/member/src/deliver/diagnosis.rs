@@ -9,8 +9,8 @@ use serde_json::Value;
 
 use super::{job, manifest::ObjectKey, member, reconcile::Placed};
 use crate::{
-    call::{Caller, Failure},
-    follow::escape,
+    client::{Caller, Failure},
+    watcher::escape,
 };
 
 /// The number of pods that are read in each phase.

@@ -6,7 +6,7 @@
 
 use serde_json::{Map, Value};
 
-use crate::call::Failure;
+use crate::client::Failure;
 
 /// The keyed lists of built-in kinds whose validation allows duplicates, with the fields of their keys.
 const LISTS: [(&str, &[&str]); 5] = [

@@ -7,7 +7,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use evenkeel_shared::{
     names::execution_namespace,
-    stamps::{WORK_NAME_ANNOTATION, WORK_NAMESPACE_ANNOTATION},
+    well_known::{WORK_NAME_ANNOTATION, WORK_NAMESPACE_ANNOTATION},
     work::Work,
 };
 use serde_json::{Value, json};
@@ -25,10 +25,11 @@ use super::{
     reconcile::{Pass, Reconciler},
 };
 use crate::{
-    call::{Caller, Failure},
-    follow::{Event, Sink, Target, follow},
-    metrics::{self, Metrics},
-    status::{apis::Catalogue, asked::Asked, watchers},
+    client::{Caller, Failure},
+    metrics,
+    metrics::Metrics,
+    status::{apis::Catalogue, pod_locations::Asked, watchers},
+    watcher::{Event, Sink, Target, follow},
 };
 
 /// Works that are gone over at the same time.

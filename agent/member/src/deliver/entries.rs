@@ -16,7 +16,7 @@ use super::{
     member::Served,
     reconcile::{Objects, Placed, version},
 };
-use crate::{backoff::Backoff, follow::Event, status::asked::is_only_told};
+use crate::{backoff::Backoff, status::pod_locations::is_only_told, watcher::Event};
 
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_MOST: Duration = Duration::from_secs(30);

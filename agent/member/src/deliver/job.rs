@@ -2,7 +2,7 @@
 
 use evenkeel_shared::{
     job::final_condition,
-    stamps::TEMPLATE_UID_ANNOTATION,
+    well_known::TEMPLATE_UID_ANNOTATION,
     work::{Health, Work},
 };
 use serde_json::Value;
@@ -11,7 +11,7 @@ use super::{
     manifest::ObjectKey,
     reconcile::Placed,
     reflect::reflect,
-    verdict::{Fate, key_of},
+    status::{Fate, key_of},
 };
 
 const VANISHED: &str = "the Job disappeared from the member while the agent was not watching, so it may have finished and \

@@ -8,7 +8,7 @@
 //!    annotation of `kubectl rollout restart` or an injected CA bundle stays, and no pod restarts.
 //! 2. After every apply the agent is the only owner of the fields that it applied ([`disown_others`]).
 
-use evenkeel_shared::stamps::AGENT_MANAGER;
+use evenkeel_shared::well_known::AGENT_MANAGER;
 use serde_json::{Map, Value, json};
 
 /// Kubernetes' own managers record decisions of the member, such as the volume of a claim. They are never authors.

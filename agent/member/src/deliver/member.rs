@@ -1,13 +1,13 @@
 //! Objects in the member: where they are, and what is asked about them.
 
-use evenkeel_shared::stamps::{AGENT_MANAGER, MANAGED_LABEL, RELEASED_FROM_ANNOTATION};
+use evenkeel_shared::well_known::{AGENT_MANAGER, MANAGED_LABEL, RELEASED_FROM_ANNOTATION};
 use serde_json::{Map, Value, json};
 
 use super::manifest::{MARK_ANNOTATIONS, MARK_LABELS, ObjectKey};
 use crate::{
-    call::{Caller, Failure},
-    follow::{Target, escape},
+    client::{Caller, Failure},
     status::apis::{Catalogue, Resource},
+    watcher::{Target, escape},
 };
 
 /// A kind of object, as the member serves it.

@@ -3,7 +3,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use evenkeel_shared::{
-    stamps::EXECUTION_FINALIZER,
+    well_known::EXECUTION_FINALIZER,
     work::{Health, Work, WorkStatus},
 };
 use serde_json::{Value, json};
@@ -16,13 +16,14 @@ use super::{
     projection::projection,
     reflect::reflect,
     retention::{was_autoscaled, watched},
-    verdict::{self, Fate, Pods},
+    status,
+    status::{Fate, Pods},
 };
 use crate::{
-    call::{Caller, Failure},
+    client::{Caller, Failure},
     clock,
-    follow::escape,
     status::apis::Catalogue,
+    watcher::escape,
 };
 
 /// What is known of an object that was placed.
@@ -158,14 +159,14 @@ impl Reconciler {
                 known.values().any(|placed| placed.desired == desired)
             });
             let mut pass = Pass::new(known);
-            let status = verdict::suspended(&work, unchanged, clock::now());
+            let status = status::suspended(&work, unchanged, clock::now());
             self.write_status(&work, &status, &mut pass).await;
             return pass;
         }
         if work.spec.workload.manifests.is_empty() {
             // An empty list says nothing of what it once named: only the end of the Work takes that away.
             let mut pass = Pass::new(known);
-            let status = verdict::empty(&work, clock::now());
+            let status = status::empty(&work, clock::now());
             self.write_status(&work, &status, &mut pass).await;
             return pass;
         }
@@ -188,7 +189,7 @@ impl Reconciler {
             }
         }
         let pods = self.check_pods(&mut pass).await;
-        let status = verdict::delivered(&work, &results, &pods, clock::now());
+        let status = status::delivered(&work, &results, &pods, clock::now());
         self.write_status(&work, &status, &mut pass).await;
         pass
     }
@@ -250,7 +251,7 @@ impl Reconciler {
     }
 
     /// Applies every manifest, what must be there first first.
-    async fn place(&self, work: &Work, pass: &mut Pass) -> Vec<verdict::Result> {
+    async fn place(&self, work: &Work, pass: &mut Pass) -> Vec<status::Result> {
         let manifests = &work.spec.workload.manifests;
         let mut results: Vec<_> = manifests
             .iter()
@@ -263,7 +264,7 @@ impl Reconciler {
                     ),
                     Err(why) => (None, Fate::Failed(why.to_owned())),
                 };
-                verdict::Result {
+                status::Result {
                     ordinal,
                     key,
                     plural: String::new(),
@@ -324,7 +325,7 @@ impl Reconciler {
     }
 
     pub(super) async fn write_status(&self, work: &Work, status: &WorkStatus, pass: &mut Pass) {
-        let Some(patch) = verdict::patch(work, status) else {
+        let Some(patch) = status::patch(work, status) else {
             return;
         };
         let path = format!("{}/status", work_path(work.namespace(), work.name()));

@@ -1,7 +1,7 @@
 //! What of an object's status is reported. The usual kinds are cut to what their aggregation uses: the reference's choice
 //! field by field, and beyond it what a rollout is judged by. Of others the whole status goes.
 
-use evenkeel_shared::stamps::TEMPLATE_GENERATION_ANNOTATION;
+use evenkeel_shared::well_known::TEMPLATE_GENERATION_ANNOTATION;
 use serde_json::{Map, Value, json};
 
 /// What is kept of a kind's status.

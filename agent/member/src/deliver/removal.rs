@@ -3,19 +3,20 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use evenkeel_shared::{
-    stamps::{EXECUTION_FINALIZER, TEMPLATE_UID_ANNOTATION, WORK_NAMESPACE_ANNOTATION},
+    well_known::{EXECUTION_FINALIZER, TEMPLATE_UID_ANNOTATION, WORK_NAMESPACE_ANNOTATION},
     work::Work,
 };
 use serde_json::Value;
 
 use super::{
-    claim::{belongs_to, placed_by},
     manifest::ObjectKey,
-    member::{self, Served, scoped},
+    member,
+    member::{Served, scoped},
+    ownership::{belongs_to, placed_by},
     reconcile::{Objects, Pass, Reconciler},
-    tombstone, verdict,
+    status, tombstone,
 };
-use crate::{backoff::Backoff, call::Failure, clock};
+use crate::{backoff::Backoff, client::Failure, clock};
 
 /// The number of custom resources that are read to decide about their CRD.
 const SAMPLE: usize = 20;
@@ -118,7 +119,7 @@ fn holds_data(key: &ObjectKey) -> bool {
 
 impl Reconciler {
     /// Removes what earlier generations of the Work placed and this one does not name.
-    pub(super) async fn prune(&self, work: &Work, results: &[verdict::Result], pass: &mut Pass) {
+    pub(super) async fn prune(&self, work: &Work, results: &[status::Result], pass: &mut Pass) {
         let wanted: BTreeSet<&ObjectKey> = results
             .iter()
             .filter_map(|result| result.key.as_ref())
@@ -160,7 +161,7 @@ impl Reconciler {
             .await;
         if released.iter().any(is_crd) && !work.spec.preserve_resources_on_deletion {
             let message = "the member has custom resources of this kind";
-            let status = verdict::released(work, message, clock::now());
+            let status = status::released(work, message, clock::now());
             self.write_status(work, &status, &mut pass).await;
         }
         if pass.unfinished.is_some() {
@@ -195,7 +196,7 @@ impl Reconciler {
     fn reported(&self, work: &Work) -> BTreeSet<ObjectKey> {
         let reports = work.status.iter().flat_map(|all| &all.manifest_statuses);
         reports
-            .map(|report| scoped(&self.catalogue, verdict::key_of(&report.identifier)))
+            .map(|report| scoped(&self.catalogue, status::key_of(&report.identifier)))
             .collect()
     }
 

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use evenkeel_shared::{
     job,
-    stamps::{AGENT_MANAGER, RETAIN_REPLICAS_LABEL},
+    well_known::{AGENT_MANAGER, RETAIN_REPLICAS_LABEL},
 };
 use serde_json::Value;
 

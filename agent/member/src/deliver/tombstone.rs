@@ -4,7 +4,7 @@
 //! from a backup may know of a deletion, or of a list of manifests, from before the object was placed; on that word nothing
 //! goes.
 
-use evenkeel_shared::{stamps::PLACED_BY_ANNOTATION, work::Work};
+use evenkeel_shared::{well_known::PLACED_BY_ANNOTATION, work::Work};
 use serde_json::{Value, json};
 
 use super::entries::work_version;

@@ -2,7 +2,7 @@
 
 use std::io::Read;
 
-use evenkeel_shared::{stamps::TEMPLATE_GENERATION_ANNOTATION, work::Health};
+use evenkeel_shared::{well_known::TEMPLATE_GENERATION_ANNOTATION, work::Health};
 use serde_json::{Value, json};
 
 use super::{health::health, reflect::reflect, retention::retain};

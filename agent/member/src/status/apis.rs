@@ -7,14 +7,14 @@ use std::{
 
 use evenkeel_shared::{
     cluster::{ApiEnablement, ApiResource},
-    stamps::{REASON_COMPLETE, REASON_EMPTY, REASON_PARTIAL},
+    well_known::{REASON_COMPLETE, REASON_EMPTY, REASON_PARTIAL},
 };
 use futures::{StreamExt, stream};
 use http::{Request, header};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::{answer::ask, call::Failure};
+use crate::{client::Failure, response::ask};
 
 /// One answer asks for both forms; servers without the first give the second.
 const ACCEPT: &str =

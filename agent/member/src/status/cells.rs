@@ -15,7 +15,7 @@ use k8s_openapi::api::core::v1::Taint;
 use sha2::{Digest, Sha256};
 
 use super::{
-    census::Census,
+    cache::Census,
     items::{Looks, Phase, Subject},
     summary::add_times,
 };

@@ -7,7 +7,7 @@ use std::{
 
 use evenkeel_shared::{
     cluster::ResourceList,
-    stamps::{NO_EXECUTE, NO_SCHEDULE},
+    well_known::{NO_EXECUTE, NO_SCHEDULE},
 };
 use serde::Deserialize;
 

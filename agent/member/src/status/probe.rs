@@ -9,7 +9,7 @@ use http::{Request, Response};
 use kube::client::Body;
 use tokio::time::Instant;
 
-use crate::call::Failure;
+use crate::client::Failure;
 
 /// Probes once, within the deadline.
 pub async fn probe(client: &kube::Client, deadline: Duration) -> Observation {

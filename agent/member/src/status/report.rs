@@ -6,7 +6,7 @@
 use evenkeel_shared::{
     cluster::{ApiEnablement, Cluster, ClusterStatus, NodeSummary, ResourceSummary},
     condition,
-    stamps::{COMPLETE_API_ENABLEMENTS, REASON_COMPLETE},
+    well_known::{COMPLETE_API_ENABLEMENTS, REASON_COMPLETE},
 };
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;

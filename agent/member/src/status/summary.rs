@@ -7,7 +7,7 @@ use evenkeel_shared::{
     quantity::Quantity,
 };
 
-use super::census::{Amounts, Census, Group};
+use super::cache::{Amounts, Census, Group};
 
 const PODS: &str = "pods";
 

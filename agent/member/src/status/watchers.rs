@@ -10,12 +10,12 @@ use tokio::sync::{Notify, watch};
 
 use super::{
     apis::{Catalogue, discover},
-    census::Census,
+    cache::Census,
     items::{NodeItem, PodItem},
 };
 use crate::{
-    call::{Caller, Failure},
-    follow::{Event, Sink},
+    client::{Caller, Failure},
+    watcher::{Event, Sink},
 };
 
 /// How often discovery and version are asked for.

@@ -11,9 +11,9 @@ use super::{
     record::{ID, Noted, Record},
 };
 use crate::{
-    access::{Attributes, UserInfo},
+    auth::{Attributes, UserInfo},
     clock, protobuf,
-    request::body::{self, Media},
+    request::{body, body::Media},
     server::body::Body,
 };
 

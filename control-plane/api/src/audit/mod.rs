@@ -23,7 +23,7 @@ pub(crate) use self::{
     event::Request,
     record::{Ending, Record},
 };
-use crate::access::{Attributes, UserInfo};
+use crate::auth::{Attributes, UserInfo};
 
 /// How much of a request is in its line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

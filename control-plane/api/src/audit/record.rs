@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 
 use super::{Level, Sink, event};
-use crate::{clock, failure::Failure};
+use crate::{clock, status::Failure};
 
 /// A client that has an id of its own for what it does sends it, and finds it in the answer and in the log.
 pub(crate) const ID: HeaderName = HeaderName::from_static("audit-id");

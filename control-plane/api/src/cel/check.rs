@@ -5,12 +5,7 @@ use kube_cel::cel::{
     common::ast::{CallExpr, ComprehensionExpr, EntryExpr, Expr, LiteralValue, SelectExpr},
 };
 
-use super::{
-    expand::KEYS,
-    functions,
-    place::{self, Mention},
-    types::Type,
-};
+use super::{expand::KEYS, functions, position, position::Mention, types::Type};
 
 /// Errors that are told of one expression.
 pub(super) const MAX_ERRORS: usize = 10;
@@ -45,7 +40,7 @@ pub(super) fn check<'p>(
     if checker.errors.is_empty() {
         return Ok(type_);
     }
-    let mentions = place::mentions(text);
+    let mentions = position::mentions(text);
     let mut errors = checker
         .errors
         .iter()
@@ -55,7 +50,7 @@ pub(super) fn check<'p>(
                 .filter(|(other, _)| other == mention)
                 .nth(*count)
                 .map_or(1, |(_, column)| *column);
-            (column, place::error(text, column, why))
+            (column, position::error(text, column, why))
         })
         .collect::<Vec<_>>();
     errors.sort_by_key(|(column, _)| *column);

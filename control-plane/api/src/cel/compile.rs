@@ -7,9 +7,8 @@ use serde_json::Value as Json;
 use super::{
     check,
     expand::{children, expand},
-    meter,
-    outline::{self, Flaw, MAX_DEPTH},
-    place,
+    meter, position, precheck,
+    precheck::{Flaw, MAX_DEPTH},
     types::{Root, Type},
 };
 use crate::structural::Props;
@@ -126,7 +125,7 @@ fn parse(text: &str) -> Result<IdedExpr, String> {
     if text.len() > MAX_LENGTH {
         return Err(format!("may not be longer than {MAX_LENGTH} bytes"));
     }
-    match outline::check(text) {
+    match precheck::check(text) {
         Ok(()) => {}
         Err(Flaw::TooDeep) => return Err(format!("may not be nested deeper than {MAX_DEPTH}")),
         Err(Flaw::Syntax(at)) => {
@@ -134,7 +133,7 @@ fn parse(text: &str) -> Result<IdedExpr, String> {
             if rest.len() > bytes || rest.matches(['(', '[', '{', '?']).count() > brackets {
                 let found = rest.chars().next().unwrap_or_default();
                 let why = format!("Syntax error: mismatched input '{found}'");
-                return Err(place::error(text, before.chars().count() + 1, &why));
+                return Err(position::error(text, before.chars().count() + 1, &why));
             }
         }
     }

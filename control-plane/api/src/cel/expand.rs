@@ -8,7 +8,7 @@ use kube_cel::cel::{
     },
 };
 
-use super::outline::MAX_DEPTH;
+use super::precheck::MAX_DEPTH;
 
 /// What a comprehension has made so far.
 pub(super) const ACCUMULATOR: &str = "@result";

@@ -3,11 +3,11 @@
 //! update has to fulfil.
 //!
 //! - [`compile`]: from the text of a rule to something that runs, or what is wrong with it
-//! - [`outline`]: whether a text may be given to the parser
+//! - [`precheck`]: whether a text may be given to the parser
 //! - [`expand`]: macros that the parser leaves alone
 //! - [`types`]: the types of expressions, and those of schemas
 //! - [`check`]: whether the types of an expression fit, and [`functions`] what functions there are
-//! - [`place`]: where in the text something is
+//! - [`position`]: where in the text something is
 //! - [`estimate`]: what a rule may cost by its schema, [`cost`]: on one object, and [`meter`]: while it runs
 //! - [`value`]: JSON as values of the language
 //! - [`run`]: all rules of a schema over an object
@@ -19,8 +19,8 @@ pub(crate) mod estimate;
 mod expand;
 mod functions;
 mod meter;
-mod outline;
-mod place;
+mod position;
+mod precheck;
 pub(crate) mod run;
 mod types;
 mod value;

@@ -5,29 +5,24 @@
 //! - [`asked`](Review): kinds of which nothing is stored: reviews and deeds
 //! - [`part`](Subresource): parts of objects with paths of their own
 
-mod asked;
-mod derivation;
-mod part;
+mod action;
 mod registry;
+mod subresource;
+mod virtual_kind;
 
 use std::{borrow::Cow, sync::Arc};
 
-use evenkeel_shared::field::FieldError;
+pub use action::{Deed, Review, done};
+use evenkeel_shared::{field::FieldError, json::path::JsonPath};
 use evenkeel_store::Resource;
 use jiff::Timestamp;
 use serde_json::Value;
+pub use subresource::{Elsewhere, Parameters, Subresource, SubresourceKind};
 use tokio_util::sync::CancellationToken;
+pub use virtual_kind::{Derivation, Surroundings};
 
-pub use self::{
-    asked::{Deed, Review, done},
-    derivation::{Derivation, Surroundings},
-    part::{Elsewhere, Parameters, Subresource, SubresourceKind},
-    registry::{Registry, Table},
-};
-use crate::{
-    access::UserInfo, failure::Failure, openapi::Packed, protobuf, schema::TypeRef,
-    show::jsonpath::JsonPath,
-};
+pub use self::registry::{Registry, Table};
+use crate::{auth::UserInfo, openapi::Packed, protobuf, schema::TypeRef, status::Failure};
 
 /// Whether objects of a kind live in namespaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -223,7 +218,7 @@ pub trait Strategy: Send + Sync {
 
     /// Large fields that a write of the status need not read when it leaves them as they are: no default, rule or
     /// admission of such a write looks from them at others or from others at them, and none is selectable or converted.
-    fn independent_fields(&self) -> &'static [crate::object::parse::Path] {
+    fn independent_fields(&self) -> &'static [evenkeel_shared::json::parse::Path] {
         &[]
     }
 

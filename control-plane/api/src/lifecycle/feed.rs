@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::{
     kind::{Kind, Storage, Table},
-    local::Client,
+    loopback::Client,
 };
 
 /// How often it is looked whether kinds came or went.

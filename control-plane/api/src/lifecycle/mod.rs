@@ -4,11 +4,11 @@
 //! Whoever assembles a server runs them, in one process of those that share a store.
 //!
 //! - [`feed`]: changes of all kinds in one stream
-//! - [`garbage`]: garbage collection by owner references
+//! - [`gc`]: garbage collection by owner references
 //! - [`namespace`]: namespace termination
 
 mod feed;
-mod garbage;
+mod gc;
 mod namespace;
 
 use std::sync::Arc;
@@ -17,8 +17,8 @@ use evenkeel_store::Fence;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    access::{MASTERS, UserInfo},
-    local::Client,
+    auth::{MASTERS, UserInfo},
+    loopback::Client,
     server::Server,
 };
 
@@ -37,7 +37,7 @@ pub async fn run(server: Arc<Server>, leader: Option<Fence>, shutdown: Cancellat
             .as_manager(MANAGER)
             .leading(leader.clone())
     };
-    let garbage = garbage::run(client("system:garbage-collector"));
+    let garbage = gc::run(client("system:garbage-collector"));
     let namespaces = namespace::run(client("system:namespace-controller"));
     shutdown
         .run_until_cancelled(futures::future::join(garbage, namespaces))

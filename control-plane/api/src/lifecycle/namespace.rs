@@ -12,13 +12,14 @@ use serde_json::{Value, json};
 use super::feed::{Change, Feed};
 use crate::{
     clock,
-    failure::Failure,
     kind::{Kind, KindScope, Storage},
-    local::Client,
+    loopback::Client,
     object::{encode, meta},
     request::query::WriteOptions,
+    status::Failure,
     verb::{
-        update::{self, Candidate, Part, Source},
+        update,
+        update::{Candidate, Part, Source},
         write,
     },
 };

@@ -6,13 +6,11 @@
 use std::{cell::Cell, sync::Arc};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use evenkeel_shared::json::parse::{EACH, Path, below, ends, parse};
 use evenkeel_store::{Attributes, Body, Object, Resource};
 use serde_json::{Map, Value};
 
-use super::{
-    meta,
-    parse::{EACH, Path, below, ends, parse},
-};
+use super::meta;
 use crate::kind::{Conversion, Kind, Registry};
 
 /// `{"apiVersion":"v1","kind":"Secret",`: how every object of a kind begins.

@@ -1,6 +1,6 @@
 //! Which names objects may have.
 
-use evenkeel_shared::syntax;
+use evenkeel_shared::validate::names;
 use rand::RngExt;
 
 use crate::kind::NameRule;
@@ -11,11 +11,11 @@ pub const SUFFIX: usize = 5;
 /// What is wrong with a name, in the reference server's words. `prefix`: a `generateName`, which may end in a dash.
 pub fn check(rule: NameRule, name: &str, prefix: bool) -> Vec<String> {
     match rule {
-        NameRule::DnsSubdomain => syntax::subdomain(&masked(name, prefix)),
-        NameRule::DnsLabel => syntax::dns_label(&masked(name, prefix)),
+        NameRule::DnsSubdomain => names::subdomain(&masked(name, prefix)),
+        NameRule::DnsLabel => names::dns_label(&masked(name, prefix)),
         // A letter follows a prefix.
-        NameRule::PathSegment if prefix => syntax::path_segment(&format!("{name}a")),
-        NameRule::PathSegment => syntax::path_segment(name),
+        NameRule::PathSegment if prefix => names::path_segment(&format!("{name}a")),
+        NameRule::PathSegment => names::path_segment(name),
     }
 }
 

@@ -1,10 +1,13 @@
 //! What is checked of every object, whatever its kind.
 
-use evenkeel_shared::{field::FieldError, syntax};
+use evenkeel_shared::{
+    field::FieldError,
+    validate::names::{label_value, qualified_name},
+};
 use serde_json::{Value, json};
 
 use super::{meta, names};
-use crate::{failure::MAX_TOLD, kind::Kind};
+use crate::{kind::Kind, status::MAX_TOLD};
 
 /// The annotations of one object, keys and values together, in bytes.
 const MAX_ANNOTATIONS: usize = 256 * 1024;
@@ -59,10 +62,10 @@ fn labels(object: &Value, errors: &mut Vec<FieldError>) {
         .and_then(|metadata| metadata.get("labels"))
         .and_then(Value::as_object);
     for (key, value) in labels.into_iter().flatten() {
-        for why in syntax::qualified_name(key) {
+        for why in qualified_name(key) {
             errors.push(FieldError::invalid("metadata.labels", &json!(key), &why));
         }
-        for why in syntax::label_value(value.as_str().unwrap_or_default()) {
+        for why in label_value(value.as_str().unwrap_or_default()) {
             errors.push(FieldError::invalid("metadata.labels", value, &why));
         }
     }
@@ -75,7 +78,7 @@ fn annotations(object: &Value, errors: &mut Vec<FieldError>) {
     let mut size = 0;
     for (key, value) in annotations.into_iter().flatten() {
         size += key.len() + value.as_str().map_or(0, str::len);
-        for why in syntax::qualified_name(&key.to_lowercase()) {
+        for why in qualified_name(&key.to_lowercase()) {
             errors.push(FieldError::invalid(
                 "metadata.annotations",
                 &json!(key),
@@ -190,7 +193,7 @@ fn finalizers(object: &Value, kind: &Kind, errors: &mut Vec<FieldError>) {
     const STANDARD: [&str; 3] = ["kubernetes", "orphan", "foregroundDeletion"];
     let finalizers = meta::finalizers(object);
     for finalizer in &finalizers {
-        for why in syntax::qualified_name(finalizer) {
+        for why in qualified_name(finalizer) {
             errors.push(FieldError::invalid(
                 "metadata.finalizers",
                 &json!(finalizer),

@@ -9,6 +9,7 @@
 
 use std::borrow::Cow;
 
+use evenkeel_shared::json::parse::untrusted;
 use serde_json::{Map, Value, json};
 
 use super::{
@@ -22,9 +23,8 @@ use super::{
     typed::{field_set, validate},
 };
 use crate::{
-    failure::MAX_TOLD,
-    object::parse::untrusted,
     schema::{Form, Ty, TypeRef},
+    status::MAX_TOLD,
 };
 
 /// The annotation in which kubectl's client-side apply keeps its last configuration.

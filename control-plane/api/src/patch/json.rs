@@ -2,16 +2,15 @@
 //! absent path gives null, `test` of an absent path against null passes, an operation without a value has null, places in
 //! lists may be counted from the end, and what a path has before its first slash does not count.
 
+use evenkeel_shared::json::{
+    limits::{Extent, MAX_DEPTH},
+    parse::untrusted,
+    patch::Location,
+};
 use serde_json::{Map, Value};
 
 use super::{PatchError, golang};
-use crate::{
-    object::{
-        bounds::{Extent, MAX_DEPTH},
-        parse::{RESERVED, untrusted},
-    },
-    request::body,
-};
+use crate::request::body;
 
 /// Operations that a patch may have.
 pub const MAX_OPERATIONS: usize = 10_000;
@@ -98,7 +97,7 @@ struct Document {
 impl Document {
     fn copy(&mut self, path: &str, value: Value) -> Option<()> {
         self.copied += Extent::of(&value).bytes;
-        (self.copied <= MAX_COPIED_BYTES).then(|| self.put(path, value, Place::add))?
+        (self.copied <= MAX_COPIED_BYTES).then(|| self.put(path, value, Location::add))?
     }
 
     /// The depth is kept at every step: a dozen copies into each other would be more than any stack holds.
@@ -106,12 +105,12 @@ impl Document {
         &'a mut self,
         path: &str,
         value: Value,
-        how: fn(Place<'a>, Value) -> Option<()>,
+        how: fn(Location<'a>, Value) -> Option<()>,
     ) -> Option<()> {
         if steps(path) + Extent::of(&value).depth > MAX_DEPTH + 1 {
             return None;
         }
-        how(Place::of(&mut self.root, path)?, value)
+        how(Location::of(&mut self.root, path)?, value)
     }
 
     /// Does one operation; `None` when it does not fit.
@@ -120,119 +119,29 @@ impl Document {
         let value = || operation.get("value").cloned().unwrap_or_default();
         let (kind, path) = (text("op")?, text("path"));
         match kind {
-            "add" => self.put(path?, value(), Place::add),
-            "remove" => Place::of(&mut self.root, path?)?.remove().map(drop),
+            "add" => self.put(path?, value(), Location::add),
+            "remove" => Location::of(&mut self.root, path?)?.remove().map(drop),
             "replace" if path?.is_empty() => {
                 let value = value();
                 (value.is_object() || value.is_array()).then(|| self.root = value)
             }
-            "replace" => self.put(path?, value(), Place::set),
+            "replace" => self.put(path?, value(), Location::set),
             "move" => {
-                let value = Place::of(&mut self.root, text("from")?)?.remove()?;
+                let value = Location::of(&mut self.root, text("from")?)?.remove()?;
                 if steps(path?) <= steps(text("from")?) {
-                    return Place::of(&mut self.root, path?)?.add(value);
+                    return Location::of(&mut self.root, path?)?.add(value);
                 }
                 self.copy(path?, value)
             }
             "copy" => {
-                let value = Place::of(&mut self.root, text("from")?)?.get()?;
+                let value = Location::of(&mut self.root, text("from")?)?.get()?;
                 self.copy(path?, value)
             }
             "test" if path?.is_empty() => (self.root == value()).then_some(()),
-            "test" => (Place::of(&mut self.root, path?)?.get()? == value()).then_some(()),
+            "test" => (Location::of(&mut self.root, path?)?.get()? == value()).then_some(()),
             _ => None,
         }
     }
-}
-
-/// What a path names: a member of an object or an element of a list, which need not be there.
-enum Place<'a> {
-    Member(&'a mut Map<String, Value>, String),
-    Element(&'a mut Vec<Value>, String),
-}
-
-impl<'a> Place<'a> {
-    /// `None`: what should hold it is not there, or holds nothing.
-    fn of(root: &'a mut Value, path: &str) -> Option<Self> {
-        let (before, last) = path
-            .rsplit_once('/')
-            .filter(|(_, last)| *last != RESERVED)?;
-        let mut at = root;
-        for step in before.split('/').skip(1) {
-            let step = unescape(step);
-            at = match at {
-                Value::Object(fields) => fields.get_mut(&step)?,
-                Value::Array(items) => {
-                    let place = index(&step, items.len())?;
-                    items.get_mut(place)?
-                }
-                _ => return None,
-            };
-        }
-        match at {
-            Value::Object(fields) => Some(Self::Member(fields, unescape(last))),
-            Value::Array(items) => Some(Self::Element(items, unescape(last))),
-            _ => None,
-        }
-    }
-
-    /// An absent member is null; an absent element is none.
-    fn get(&self) -> Option<Value> {
-        match self {
-            Self::Member(fields, name) => Some(fields.get(name).cloned().unwrap_or_default()),
-            Self::Element(items, place) => items.get(index(place, items.len())?).cloned(),
-        }
-    }
-
-    fn set(self, value: Value) -> Option<()> {
-        match self {
-            Self::Member(fields, name) => {
-                fields.insert(name, value);
-            }
-            Self::Element(items, place) => {
-                let place = index(&place, items.len())?;
-                *items.get_mut(place)? = value;
-            }
-        }
-        Some(())
-    }
-
-    fn add(self, value: Value) -> Option<()> {
-        match self {
-            Self::Element(items, place) if place == "-" => items.push(value),
-            Self::Element(items, place) => {
-                let place = index(&place, items.len() + 1)?;
-                items.insert(place, value);
-            }
-            member @ Self::Member(..) => return member.set(value),
-        }
-        Some(())
-    }
-
-    fn remove(self) -> Option<Value> {
-        match self {
-            Self::Member(fields, name) => fields.remove(&name),
-            Self::Element(items, place) => {
-                let place = index(&place, items.len())?;
-                Some(items.remove(place))
-            }
-        }
-    }
-}
-
-/// Reads a place in a list of so many elements: a negative one counts from the end.
-fn index(text: &str, length: usize) -> Option<usize> {
-    let place = text.parse::<isize>().ok()?;
-    let place = if place < 0 {
-        length.checked_add_signed(place)?
-    } else {
-        usize::try_from(place).ok()?
-    };
-    (place < length).then_some(place)
-}
-
-fn unescape(step: &str) -> String {
-    step.replace("~1", "/").replace("~0", "~")
 }
 
 fn steps(path: &str) -> usize {

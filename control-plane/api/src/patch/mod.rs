@@ -19,14 +19,13 @@ mod reset;
 pub mod strategic;
 mod typed;
 
-use http::StatusCode;
-use serde_json::{Value, json as value};
-
-use crate::{failure::Failure, request::repeated, schema::TypeRef};
-
 pub use apply::{ApplyError, Conflict};
 pub use fieldset::{FieldSet, FieldsError};
+use http::StatusCode;
 pub use managed::{Manager, track_scale, track_update};
+use serde_json::{Value, json as value};
+
+use crate::{request::duplicate_fields, schema::TypeRef, status::Failure};
 
 /// Whether an object has the form that its schema gives it; the text says what does not.
 pub(crate) fn fits(schema: &TypeRef, object: &Value) -> Result<(), String> {
@@ -37,10 +36,10 @@ pub(crate) fn fits(schema: &TypeRef, object: &Value) -> Result<(), String> {
 /// operations that none has.
 pub(crate) fn complaints(is_json_patch: bool, text: &[u8]) -> Vec<String> {
     if !is_json_patch {
-        return repeated::complaints(text, Vec::new());
+        return duplicate_fields::complaints(text, Vec::new());
     }
     let unknown = json::unknown_fields(text);
-    let said = repeated::complaints(text, unknown).into_iter();
+    let said = duplicate_fields::complaints(text, unknown).into_iter();
     said.map(|text| format!("json patch {text}")).collect()
 }
 

@@ -2,9 +2,8 @@
 
 use std::{cmp::Ordering, fmt};
 
+use evenkeel_shared::json::parse::untrusted;
 use serde_json::{Number, Value};
-
-use crate::object::parse::untrusted;
 
 /// One step of a path.
 #[derive(Clone, Debug)]

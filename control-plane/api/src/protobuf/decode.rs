@@ -2,6 +2,7 @@
 //! out, bytes are base64, times are RFC 3339.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use evenkeel_shared::json::{limits::Extent, parse::untrusted};
 use jiff::Timestamp;
 use serde_json::{Map, Value};
 
@@ -9,7 +10,6 @@ use super::{
     table::{Count, Field, Form, MessageId, Table, WHOLE},
     wire::{Fields, Wire, WireError},
 };
-use crate::object::{bounds::Extent, parse::untrusted};
 
 /// Levels of objects and lists, as many as a body in JSON may have. The schemas of a definition hold themselves.
 const DEEPEST: usize = 127;

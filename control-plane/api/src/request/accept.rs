@@ -3,7 +3,7 @@
 use http::StatusCode;
 use serde_json::json;
 
-use crate::failure::Failure;
+use crate::status::Failure;
 
 /// The text form of an answer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

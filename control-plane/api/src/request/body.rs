@@ -3,17 +3,12 @@
 use std::fmt::Write as _;
 
 use bytes::Bytes;
+use evenkeel_shared::json::parse::{Parsed, Untrusted, merged, parse};
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use super::{repeated, syntax};
-use crate::{
-    failure::Failure,
-    kind::Kind,
-    native::Mismatch,
-    object::parse::{Parsed, Untrusted, merged, parse},
-    protobuf::{self, Decoder},
-};
+use super::{duplicate_fields, syntax};
+use crate::{builtin::Mismatch, kind::Kind, protobuf, protobuf::Decoder, status::Failure};
 
 /// The media type of a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,7 +137,7 @@ fn yaml_problem(text: &str) -> String {
 /// them, otherwise the first.
 fn repeated_key(text: &[u8]) -> Option<String> {
     if text.first() == Some(&b'{') {
-        let keys = repeated::keys(text);
+        let keys = duplicate_fields::keys(text);
         if keys.is_empty() {
             return None;
         }
@@ -208,7 +203,7 @@ impl Read {
             return complaints;
         }
         if !self.text.is_empty() && complaints.len() + unknown.len() > 1 {
-            return repeated::complaints(&self.text, unknown);
+            return duplicate_fields::complaints(&self.text, unknown);
         }
         complaints.extend(unknown.iter().map(|field| unknown_field(field)));
         complaints
@@ -248,7 +243,7 @@ pub fn object(text: &Bytes, media: Media, kind: &Kind) -> Result<Read, Failure> 
             let parsed = json_with_repeats(text).map_err(|why| unrecognized(&no_version(&why)))?;
             let repeated = parsed
                 .repeats
-                .then(|| repeated::complaints(text, Vec::new()));
+                .then(|| duplicate_fields::complaints(text, Vec::new()));
             (parsed.value, repeated.unwrap_or_default())
         }
         Media::Yaml => {

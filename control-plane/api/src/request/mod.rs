@@ -5,15 +5,15 @@
 //! - [`accept`]: in which form the answer goes out
 //! - [`body`]: objects in JSON, YAML and protobuf
 //! - [`token`]: where a list goes on
-//! - [`repeated`]: fields that a JSON text has more than once
+//! - [`duplicate_fields`]: fields that a JSON text has more than once
 //! - [`version`]: how versions of APIs compare
 //! - [`syntax`]: what is wrong with a JSON text, in the words that clients know
 
 pub mod accept;
 pub mod body;
+pub(crate) mod duplicate_fields;
 pub mod path;
 pub mod query;
-pub(crate) mod repeated;
 pub mod syntax;
 pub mod token;
 pub mod version;

@@ -4,7 +4,7 @@ use evenkeel_shared::field::{FieldError, FieldErrorKind};
 use serde_json::json;
 
 use super::syntax;
-use crate::failure::Failure;
+use crate::status::Failure;
 
 /// The parameters of a request, in order. Names may come more than once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

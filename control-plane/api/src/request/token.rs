@@ -3,7 +3,7 @@
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde::{Deserialize, Serialize};
 
-use crate::failure::Failure;
+use crate::status::Failure;
 
 const VERSION: &str = "meta.k8s.io/v1";
 

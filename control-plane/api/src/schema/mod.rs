@@ -15,10 +15,9 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use serde_json::Value;
-
 pub use builtin::{SchemaError, Schemas};
 pub(crate) use names::ByName;
+use serde_json::Value;
 
 /// Place of a type in its arena.
 pub(crate) type TypeId = u32;

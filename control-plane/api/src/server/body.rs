@@ -13,9 +13,9 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Server, handle::authenticate, peer::Peer};
 use crate::{
-    access::{UserInfo, chain},
     audit::Ending,
-    show::list::ListBytes,
+    auth::{UserInfo, chain},
+    render::list::ListBytes,
 };
 
 /// The body of an answer.

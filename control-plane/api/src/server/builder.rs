@@ -9,12 +9,12 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Check, Lane, LaneOf, Limits, Role, Route, Server, VersionInfo, discovery, lanes::Lanes,
-    metrics::Metrics, shares::Shares,
+    Check, Lane, LaneOf, Limits, Role, Route, Server, VersionInfo, discovery, metrics::Metrics,
+    priority::Lanes, user_limits::Shares,
 };
 use crate::{
-    access::{Admission, Authenticator, Authorizer, Observer},
     audit::Audit,
+    auth::{Admission, Authenticator, Authorizer, Observer},
     kind::Registry,
     openapi::{Definitions, Packed, cache},
 };

@@ -15,21 +15,20 @@ use tokio::time::Instant;
 use super::{
     Server,
     body::Body,
-    lanes::{Lane, Place},
     metrics::{LatencyLabels, RequestLabels},
+    non_resource,
     peer::Peer,
-    plain, resource,
-    shares::Share,
+    priority::{Lane, Place},
+    resource,
+    user_limits::Share,
 };
 use crate::{
-    access::{Attributes, Credentials, UserInfo, chain, denial, impersonation},
-    audit::{self, Level, Record},
+    audit,
+    audit::{Level, Record},
+    auth::{Attributes, Credentials, UserInfo, chain, denial, impersonation},
     clock,
-    failure::Failure,
-    request::{
-        path::{self, Route},
-        query::Query,
-    },
+    request::{path, path::Route, query::Query},
+    status::Failure,
     verb::select,
 };
 
@@ -294,7 +293,7 @@ where
         authorize_seen(server, seen)?;
     }
     let _place = place(server, lane).await?;
-    plain::answer(server, parts, &query, &route, body, seen).await
+    non_resource::answer(server, parts, &query, &route, body, seen).await
 }
 
 /// Counts the request among those of whom it is made as.

@@ -2,13 +2,13 @@
 //!
 //! - [`builder`]: putting one together
 //! - [`limits`]: what a client may take
-//! - [`lanes`]: whose requests have which places
-//! - [`shares`]: what one identity may take
+//! - [`priority`]: whose requests have which places
+//! - [`user_limits`]: what one identity may take
 //! - [`peer`]: the other side of a connection
 //! - [`serve`]: listeners, TLS, connections, shutdown
 //! - [`handle`]: one request, from its head to the head of its answer
 //! - [`resource`]: requests to resources
-//! - [`plain`]: requests to paths that are no resources
+//! - [`non_resource`]: requests to paths that are no resources
 //! - [`body`]: bodies of answers
 //! - [`health`], [`discovery`], [`openapi`](mod@openapi), [`version`], [`metrics`]: endpoints that are no resources
 
@@ -17,15 +17,15 @@ pub mod builder;
 pub(crate) mod discovery;
 pub(crate) mod handle;
 pub(crate) mod health;
-mod lanes;
 pub mod limits;
 pub(crate) mod metrics;
+mod non_resource;
 pub(crate) mod openapi;
 mod peer;
-mod plain;
+mod priority;
 pub(crate) mod resource;
 pub(crate) mod serve;
-mod shares;
+mod user_limits;
 pub mod version;
 
 use std::sync::Arc;
@@ -35,19 +35,15 @@ use evenkeel_store::{Resource, Store};
 use futures::future::BoxFuture;
 use http::{Response, request::Parts};
 use parking_lot::Mutex;
+pub use priority::{Lane, LaneOf};
 use prometheus_client::registry::Registry as MetricsRegistry;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-pub use self::{
-    builder::ServerBuilder,
-    lanes::{Lane, LaneOf},
-    limits::Limits,
-    version::VersionInfo,
-};
+pub use self::{builder::ServerBuilder, limits::Limits, version::VersionInfo};
 use crate::{
-    access::{Admission, Authenticator, Authorizer, Observer, UserInfo},
     audit::Audit,
+    auth::{Admission, Authenticator, Authorizer, Observer, UserInfo},
     kind::Registry,
 };
 
@@ -89,9 +85,9 @@ pub struct Server {
     discovery: discovery::Cache,
     openapi: crate::openapi::cache::Cache,
     /// Requests that are being handled, watches aside.
-    lanes: lanes::Lanes,
+    lanes: priority::Lanes,
     lane_of: LaneOf,
-    shares: shares::Shares,
+    shares: user_limits::Shares,
     /// Watches that are open.
     watches: Arc<Semaphore>,
     /// Cancelled when the server shuts down.
@@ -150,8 +146,8 @@ impl Server {
     pub(crate) fn authorize(
         &self,
         user: &UserInfo,
-        attributes: &crate::access::Attributes,
-    ) -> Result<(), crate::failure::Failure> {
+        attributes: &crate::auth::Attributes,
+    ) -> Result<(), crate::status::Failure> {
         handle::authorize(self, user, attributes)
     }
 

@@ -9,12 +9,12 @@ use super::{
     Server,
     body::Body,
     handle::{JSON, TEXT, header_text},
-    plain::nothing_there,
+    non_resource::nothing_there,
 };
 use crate::{
-    failure::Failure,
     openapi::cache::{Document, Turn},
     request::query::Query,
+    status::Failure,
 };
 
 /// How clients ask for the message, and what it is called in the answer.

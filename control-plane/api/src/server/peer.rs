@@ -5,7 +5,7 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::access::UserInfo;
+use crate::auth::UserInfo;
 
 /// What is known of the other side of a connection.
 #[derive(Default)]

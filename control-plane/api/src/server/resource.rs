@@ -13,31 +13,27 @@ use http::{
 };
 use serde_json::json;
 
-use super::{
-    Server,
-    body::Body,
-    handle::{self, Seen},
-    lanes::Lane,
-    plain,
-};
+use super::{Server, body::Body, handle, handle::Seen, non_resource, priority::Lane};
 use crate::{
     audit::Record,
     clock,
-    failure::Failure,
     kind::{Derivation, Elsewhere, Kind, KindScope, Storage, SubresourceKind, Table},
-    local::Client,
+    loopback::Client,
     object::{encode, meta},
+    render,
+    render::{Rendered, View, table::Include},
     request::{
-        accept::{self, Accept, Encoding, Shape},
-        body::{self, Media},
+        accept,
+        accept::{Accept, Encoding, Shape},
+        body,
+        body::Media,
         path::ResourcePath,
         query::{ListOptions, Query, WriteOptions},
     },
-    show::{self, Rendered, View, table::Include},
+    status::Failure,
     verb::{
-        Answer, Call, Shown, create,
-        delete::{self, DeleteOptions},
-        derive, list, managed, patch, read, scale, update, watch, write,
+        Answer, Call, Shown, create, delete, delete::DeleteOptions, list, managed, patch, read,
+        scale, update, virtual_read, watch, write,
     },
 };
 
@@ -71,7 +67,7 @@ where
         return if is_builtin(&table, &path.group) {
             Err(Failure::unknown_path())
         } else {
-            Ok(plain::nothing_there(server))
+            Ok(non_resource::nothing_there(server))
         };
     };
     (seen.group, seen.resource) = (kind.group, kind.plural);
@@ -83,7 +79,7 @@ where
         return if kind.builtin {
             Err(Failure::unknown_path())
         } else {
-            Ok(plain::nothing_there(server))
+            Ok(non_resource::nothing_there(server))
         };
     }
     if let Some(subresource) = &path.subresource
@@ -190,7 +186,7 @@ impl Request<'_> {
         // A namespaced collection without a namespace is for looking only.
         let everywhere = self.call.is_namespaced() && self.call.namespace.is_none();
         let stored = matches!(self.call.kind.storage, Storage::Stored);
-        let derived = derive::derivation(&self.call.kind);
+        let derived = virtual_read::derivation(&self.call.kind);
         let reads = stored || derived.is_some();
         let watched = stored || derived.is_some_and(Derivation::is_watched);
         let reviewed = self.call.kind.storage.is_asked();
@@ -343,7 +339,7 @@ impl Request<'_> {
 
     async fn page(&self, options: &ListOptions) -> Result<Response<Body>, Failure> {
         let page = list::list(self.server, &self.call, options).await?;
-        let rendered = show::page(page, &self.call.kind, self.view, self.call.now)?;
+        let rendered = render::page(page, &self.call.kind, self.view, self.call.now)?;
         Ok(self.respond(StatusCode::OK, rendered, &[]))
     }
 
@@ -412,7 +408,7 @@ impl Request<'_> {
         let selection = ListOptions::parse(self.query, false)?;
         let (page, warnings) =
             delete::collection(self.server, &self.call, &selection, &options).await?;
-        let rendered = show::page(page, &self.call.kind, self.view, self.call.now)?;
+        let rendered = render::page(page, &self.call.kind, self.view, self.call.now)?;
         Ok(self.respond(StatusCode::OK, rendered, &warnings))
     }
 
@@ -460,7 +456,7 @@ impl Request<'_> {
 
     /// The answer to a write, which the audit log may have too.
     fn write(&self, answer: &Answer) -> Result<Response<Body>, Failure> {
-        let rendered = show::answer(answer, self.shown_as(), self.view, self.call.now)?;
+        let rendered = render::answer(answer, self.shown_as(), self.view, self.call.now)?;
         if let (Some(record), Rendered::Whole(bytes)) = (self.record, &rendered) {
             record.answer(bytes);
         }
@@ -468,7 +464,7 @@ impl Request<'_> {
     }
 
     fn show(&self, answer: &Answer) -> Result<Response<Body>, Failure> {
-        let rendered = show::answer(answer, self.shown_as(), self.view, self.call.now)?;
+        let rendered = render::answer(answer, self.shown_as(), self.view, self.call.now)?;
         Ok(self.respond(answer.code, rendered, &answer.warnings))
     }
 

@@ -1,9 +1,9 @@
 //! Filling in defaults.
 
+use evenkeel_shared::json::limits::{Extent, MAX_WEIGHT};
 use serde_json::Value;
 
 use super::{Additional, Props};
-use crate::object::bounds::{Extent, MAX_WEIGHT};
 
 /// Fills in what is absent, and what is null where null is no value; then drops the other nulls that are no values.
 pub(crate) fn object(value: &mut Value, props: &Props) {

@@ -1,6 +1,6 @@
 //! Objects within objects have a version, a kind and metadata that is sound.
 
-use evenkeel_shared::{field::FieldError, syntax};
+use evenkeel_shared::{field::FieldError, validate::names};
 use serde_json::Value;
 
 use super::{Props, push_field, push_index};
@@ -109,7 +109,7 @@ fn resource(value: &Value, path: &str, errors: &mut Vec<FieldError>) {
             .into_iter()
             .flat_map(serde_json::Map::keys)
         {
-            for why in syntax::qualified_name(name) {
+            for why in names::qualified_name(name) {
                 errors.push(FieldError::invalid(
                     format!("{path}.metadata.{kind}"),
                     &Value::from(name.as_str()),

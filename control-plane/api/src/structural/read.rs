@@ -3,9 +3,8 @@
 
 use serde_json::{Number, Value};
 
-use crate::cel::compile;
-
 use super::{Additional, Bound, Checks, JsonType, ListKind, Props, pattern};
+use crate::cel::compile;
 
 /// Schemas nested deeper than this are not read from there on. Definitions that go deeper are refused.
 pub(crate) const MAX_DEPTH: usize = 64;

@@ -7,10 +7,10 @@ use serde_json::Value;
 use super::{Answer, Call, managed, write};
 use crate::{
     clock,
-    failure::Failure,
     object::{encode, meta, names, validate},
     request::{body::Read, query::WriteOptions},
     server::Server,
+    status::Failure,
 };
 
 /// How many generated names are tried.

@@ -13,16 +13,18 @@ use super::{
     update, write,
 };
 use crate::{
-    clock,
-    failure::Failure,
-    native,
+    builtin, clock,
     object::{encode, meta},
-    protobuf::{self, Decoder},
+    protobuf,
+    protobuf::Decoder,
     request::{
-        body::{self, Media},
-        query::{self, ListOptions, Query},
+        body,
+        body::Media,
+        query,
+        query::{ListOptions, Query},
     },
     server::Server,
+    status::Failure,
 };
 
 /// The finalizer that makes an owner wait for its dependents.
@@ -97,7 +99,8 @@ impl DeleteOptions {
             return Err(Failure::bad_request(why));
         }
         if let Some(message) = Decoder::of("meta/v1", "DeleteOptions").and_then(Decoder::message) {
-            native::read(message, value).map_err(|mismatch| Failure::bad_request(mismatch.json))?;
+            builtin::read(message, value)
+                .map_err(|mismatch| Failure::bad_request(mismatch.json))?;
         }
         let dry_run = value["dryRun"]
             .as_array()

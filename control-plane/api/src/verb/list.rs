@@ -5,15 +5,15 @@ use std::sync::Arc;
 use evenkeel_store::{Expired, ListQuery, Listing, Object, Revision, Scope};
 use http::StatusCode;
 
-use super::{Call, derive, read, select::Selection};
+use super::{Call, read, select::Selection, virtual_read};
 use crate::{
-    failure::Failure,
     object::encode,
     request::{
         query::{ListOptions, Match},
         token::Token,
     },
     server::Server,
+    status::Failure,
 };
 
 /// A page of objects.
@@ -34,9 +34,9 @@ pub(crate) async fn list(
 ) -> Result<Page, Failure> {
     let selection = Selection::parse(options, &call.kind)?;
     let mut scope = selection.scope(call);
-    let derivation = derive::derivation(&call.kind);
+    let derivation = virtual_read::derivation(&call.kind);
     if let Some(derivation) = derivation {
-        scope = derive::source(derivation, &scope);
+        scope = virtual_read::source(derivation, &scope);
     }
     let (at, after) = if options.continue_.is_empty() {
         (start(server, options).await?, None)
@@ -75,7 +75,7 @@ pub(crate) async fn list(
         // How many are made of what is left is not known.
         page.remaining = None;
         for source in std::mem::take(&mut page.objects) {
-            let made = derive::objects(derivation, &call.kind, &source, Some(page.revision));
+            let made = virtual_read::objects(derivation, &call.kind, &source, Some(page.revision));
             let selected = made.into_iter().filter(|object| selection.matches(object));
             page.objects.extend(selected);
             // Making them may take long, and others wait.

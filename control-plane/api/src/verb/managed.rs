@@ -5,12 +5,7 @@ use std::borrow::Cow;
 use serde_json::Value;
 
 use super::{Call, write};
-use crate::{
-    failure::Failure,
-    object::meta,
-    patch::{self, Manager},
-    request::query::WriteOptions,
-};
+use crate::{object::meta, patch, patch::Manager, request::query::WriteOptions, status::Failure};
 
 fn manager(call: &Call, options: &WriteOptions) -> Manager {
     let name = if options.field_manager.is_empty() {

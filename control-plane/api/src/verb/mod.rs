@@ -6,23 +6,23 @@
 //! - [`select`]: label and field selectors over stored objects
 //! - [`watch`](mod@watch): watch streams
 //! - [`create`], [`update`], [`patch`], [`delete`]: writes; [`write`](mod@write) is what they share
-//! - [`sparse`]: the short way of applies and merge patches
-//! - [`derive`](mod@derive): objects that are made when they are read; [`looks`]: their watches
+//! - [`fast_path`]: the short way of applies and merge patches
+//! - [`derive`](mod@derive): objects that are made when they are read; [`virtual_watch`]: their watches
 //! - [`managed`]: who owns which field
 //! - [`scale`]: the scale subresource
 
 pub(crate) mod create;
 pub(crate) mod delete;
-pub(crate) mod derive;
+mod fast_path;
 pub(crate) mod list;
-mod looks;
 pub(crate) mod managed;
 pub(crate) mod patch;
 pub(crate) mod read;
 pub(crate) mod scale;
 pub(crate) mod select;
-mod sparse;
 pub(crate) mod update;
+pub(crate) mod virtual_read;
+mod virtual_watch;
 pub(crate) mod watch;
 pub(crate) mod write;
 
@@ -34,9 +34,9 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use crate::{
-    access::{Attributes, UserInfo},
-    failure::Failure,
+    auth::{Attributes, UserInfo},
     kind::{Kind, KindScope, RequestContext},
+    status::Failure,
 };
 
 /// One request to a resource, authorized and understood.

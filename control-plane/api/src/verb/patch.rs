@@ -7,23 +7,27 @@ use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::{
-    Answer, Call, create, managed, scale,
-    sparse::{self, Aside},
-    update::{self, Candidate, Part, Source},
+    Answer, Call, create, fast_path,
+    fast_path::Aside,
+    managed, scale, update,
+    update::{Candidate, Part, Source},
     write,
 };
 use crate::{
-    failure::Failure,
+    builtin,
+    builtin::Mismatch,
     kind::{Kind, SubresourceKind},
-    native::{self, Mismatch},
     object::{meta, typed::type_name},
-    patch::{self, golang::Plain},
+    patch,
+    patch::golang::Plain,
     request::{
-        body::{self, Media},
+        body,
+        body::Media,
         query::{FieldValidation, WriteOptions},
     },
     schema::TypeRef,
     server::Server,
+    status::Failure,
 };
 
 /// Refuses a media type that is no patch of this kind.
@@ -93,7 +97,9 @@ impl<'a> Reading<'a> {
             Self::Strategic(patch) => (Plain(patch).to_string(), &mismatch.converted),
             Self::Json(_) | Self::Merge(..) => {
                 let shown = match (kind.native(), outcome) {
-                    (Some(message), Value::Object(fields)) => native::patched(message, fields, old),
+                    (Some(message), Value::Object(fields)) => {
+                        builtin::patched(message, fields, old)
+                    }
                     _ => outcome.to_string(),
                 };
                 (shown, &mismatch.json)
@@ -188,8 +194,8 @@ async fn merge_sparse(
             _ => return None,
         },
     };
-    let (read, aside) = sparse::merge_patch(text, independent)?;
-    sparse::change(server, call, options, part, aside, |old| {
+    let (read, aside) = fast_path::merge_patch(text, independent)?;
+    fast_path::change(server, call, options, part, aside, |old| {
         let mut object = patch::merge::apply(old, read);
         let warnings = settle(call, options, &mut object, &[], &|mismatch, _| {
             write::cannot_handle(kind, &mismatch.json)
@@ -342,7 +348,7 @@ async fn apply(
         }
         let next = |old: &Value| applied(call, options, Some(old), &config);
         let changed =
-            match sparse::change(server, call, options, part, Aside::default(), next).await {
+            match fast_path::change(server, call, options, part, Aside::default(), next).await {
                 Some(changed) => changed,
                 None => update::change(server, call, options, part, Source::Patch, next).await,
             };

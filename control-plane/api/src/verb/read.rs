@@ -6,8 +6,8 @@ use evenkeel_store::Revision;
 use http::StatusCode;
 use serde_json::json;
 
-use super::{Answer, Call, derive};
-use crate::{failure::Failure, request::syntax, server::Server};
+use super::{Answer, Call, virtual_read};
+use crate::{request::syntax, server::Server, status::Failure};
 
 /// How long a read waits for a revision that is not there yet.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -21,13 +21,13 @@ pub(crate) async fn get(
     if let Some(revision) = revision(resource_version)? {
         reach(server, revision).await?;
     }
-    let object = match derive::derivation(&call.kind) {
+    let object = match virtual_read::derivation(&call.kind) {
         None => server.store().get(&call.key(&call.name)),
         Some(derivation) => {
             let store = server.store();
-            let source = store.get(&derive::source_key(derivation, call));
+            let source = store.get(&virtual_read::source_key(derivation, call));
             let made = source.map(|source| {
-                derive::objects(derivation, &call.kind, &source, Some(store.revision()))
+                virtual_read::objects(derivation, &call.kind, &source, Some(store.revision()))
             });
             made.into_iter()
                 .flatten()

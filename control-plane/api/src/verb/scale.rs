@@ -13,7 +13,6 @@ use super::{
     write,
 };
 use crate::{
-    failure::Failure,
     kind::{Cell, Column, Kind, SubresourceKind},
     object::{encode, meta},
     protobuf::Decoder,
@@ -22,6 +21,7 @@ use crate::{
         query::{FieldValidation, WriteOptions},
     },
     server::Server,
+    status::Failure,
 };
 
 const API_VERSION: &str = "autoscaling/v1";
@@ -419,7 +419,7 @@ fn set_pointer(object: &mut Value, pointer: &str, value: Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::show::table::{self, Include};
+    use crate::render::{table, table::Include};
 
     #[test]
     fn the_scale_of_a_built_in_kind_is_a_table_of_replicas() {

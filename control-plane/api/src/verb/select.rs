@@ -7,7 +7,7 @@ use evenkeel_store::{Object, Scope};
 use serde_json::Value;
 
 use super::Call;
-use crate::{failure::Failure, kind::Kind, object::encode, request::query::ListOptions};
+use crate::{kind::Kind, object::encode, request::query::ListOptions, status::Failure};
 
 /// Which objects a list or watch is about, within its scope.
 #[derive(Clone, Debug, Default)]

@@ -8,11 +8,11 @@ use super::{
     write::{self, Attempt, States},
 };
 use crate::{
-    failure::Failure,
     kind::SubresourceKind,
     object::{encode, meta, validate},
     request::{body::Read, query::WriteOptions},
     server::Server,
+    status::Failure,
 };
 
 /// What a write may change.

@@ -10,18 +10,19 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, error::Elapsed};
 use tokio_util::sync::CancellationToken;
 
-use super::{Call, derive, looks::Looks, read, select::Selection};
+use super::{Call, read, select::Selection, virtual_read, virtual_watch::Looks};
 use crate::{
     PIECE, clock,
-    failure::Failure,
     kind::Kind,
     object::{encode, meta},
+    render,
+    render::{View, partial, table},
     request::{
         accept::{Encoding, Shape},
         query::ListOptions,
     },
     server::Server,
-    show::{self, View, partial, table},
+    status::Failure,
 };
 
 /// How often a quiet watch that asked for bookmarks gets one.
@@ -56,8 +57,8 @@ pub(crate) async fn watch(
 ) -> Result<impl Stream<Item = Bytes> + Send + use<>, Failure> {
     let selection = Selection::parse(options, &call.kind)?;
     let mut scope = selection.scope(call);
-    if let Some(derivation) = derive::derivation(&call.kind) {
-        scope = derive::source(derivation, &scope);
+    if let Some(derivation) = virtual_read::derivation(&call.kind) {
+        scope = virtual_read::source(derivation, &scope);
     }
     let revision = read::revision(&options.resource_version)?;
     let begin = match (options.send_initial_events, revision) {
@@ -118,7 +119,7 @@ async fn open(
         Begin::After(revision) => match server.store().watch(scope, revision) {
             Ok(watch) => Feed::Live(Box::new(Live {
                 watch,
-                looks: derive::derivation(&lines.kind).map(|derivation| {
+                looks: virtual_read::derivation(&lines.kind).map(|derivation| {
                     Box::new(Looks::new(derivation, scope.clone(), Some(revision)))
                 }),
                 lines,
@@ -130,14 +131,14 @@ async fn open(
         Begin::All => {
             let (listing, watch) = server.store().list_and_watch(scope);
             let mut looks = None;
-            let objects = match derive::derivation(&lines.kind) {
+            let objects = match virtual_read::derivation(&lines.kind) {
                 None => listing.objects,
                 Some(derivation) => {
                     let looks = looks.insert(Box::new(Looks::new(derivation, scope.clone(), None)));
                     let mut all = Vec::new();
                     for source in listing.objects {
                         let now = Some(listing.revision);
-                        let made = derive::objects(derivation, &lines.kind, &source, now);
+                        let made = virtual_read::objects(derivation, &lines.kind, &source, now);
                         looks.begin(&source.key, &made, &lines.kind);
                         all.extend(made);
                         // Making them may take long, and others wait.
@@ -308,7 +309,7 @@ impl State {
     /// What an event of the store means for the watcher.
     fn take(&self, live: &mut Live, out: &mut BytesMut, event: &Event) {
         let kind = &live.lines.kind;
-        match (derive::derivation(kind), &mut live.looks) {
+        match (virtual_read::derivation(kind), &mut live.looks) {
             (Some(derivation), Some(looks)) => {
                 for event in looks.note(derivation, kind, event) {
                     self.put(&mut live.lines, out, &event);
@@ -321,7 +322,8 @@ impl State {
     /// Looks at what may have changed of what is made of others.
     fn look(&self, live: &mut Live, out: &mut BytesMut) {
         let kind = Arc::clone(&live.lines.kind);
-        if let (Some(derivation), Some(looks)) = (derive::derivation(&kind), &mut live.looks) {
+        if let (Some(derivation), Some(looks)) = (virtual_read::derivation(&kind), &mut live.looks)
+        {
             for event in looks.look(&self.store, derivation, &kind) {
                 self.put(&mut live.lines, out, &event);
             }
@@ -464,7 +466,7 @@ fn begin(out: &mut BytesMut, type_: &str) {
 
 fn line(out: &mut BytesMut, type_: &str, object: &Value) {
     begin(out, type_);
-    if let Ok(text) = show::encoded(object, Encoding::Json, false) {
+    if let Ok(text) = render::encoded(object, Encoding::Json, false) {
         out.put_slice(&text);
     }
     out.put_slice(b"}\n");

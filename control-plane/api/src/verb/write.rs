@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
+use evenkeel_shared::json::parse::Path;
 use evenkeel_store::{Change, CommitError, Key, Object, Precondition, Revision, Write};
 use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::{Answer, Call, Shown, read};
 use crate::{
-    failure::Failure,
+    builtin,
+    builtin::Mismatch,
     kind::Kind,
-    native::{self, Mismatch},
-    object::{bounds, encode, meta, parse::Path, typed, validate},
+    object::{encode, limits, meta, typed, validate},
     patch,
     request::{
         body,
@@ -19,6 +20,7 @@ use crate::{
     },
     schema::unknown,
     server::Server,
+    status::Failure,
 };
 
 /// How often a write that is not conditional is tried again when others come in between.
@@ -27,7 +29,7 @@ pub(crate) const ATTEMPTS: usize = 16;
 /// Checks the types of fields that are typed, and drops what is unknown. The paths of dropped fields come back.
 pub(crate) fn drop_unknown(object: &mut Value, kind: &Kind) -> Result<Vec<String>, Mismatch> {
     let metadata = typed::metadata(object, kind.builtin).map_err(Mismatch::of_metadata);
-    let native = kind.native().map(|message| native::read(message, object));
+    let native = kind.native().map(|message| builtin::read(message, object));
     let (mut unknown, native) = match (metadata, native.transpose()) {
         (Ok(unknown), Ok(native)) => (unknown, native),
         (Err(first), Err(second)) => return Err(first.beside(second)),
@@ -94,7 +96,7 @@ pub(crate) fn take_in(
 pub(crate) fn fill_in(object: &mut Value, kind: &Kind) {
     kind.strategy.default(object);
     if let Some(message) = kind.native() {
-        native::complete(message, object, false);
+        builtin::complete(message, object, false);
     }
 }
 
@@ -102,14 +104,14 @@ pub(crate) fn fill_in(object: &mut Value, kind: &Kind) {
 pub(crate) fn fill_in_applied(object: &mut Value, kind: &Kind) {
     kind.strategy.default_applied(object);
     if let Some(message) = kind.native() {
-        native::complete(message, object, false);
+        builtin::complete(message, object, false);
     }
 }
 
 /// Adds what typed objects always have, to an object as it will be stored.
 pub(crate) fn complete(object: &mut Value, kind: &Kind) {
     if let Some(message) = kind.native() {
-        native::complete(message, object, true);
+        builtin::complete(message, object, true);
     }
 }
 
@@ -214,7 +216,7 @@ pub(crate) fn is_terminating(object: &Object) -> bool {
 /// Validates a whole object, and its change when there is an older state.
 pub(crate) fn check(call: &Call, new: &Value, old: Option<&Value>) -> Result<(), Failure> {
     let kind = &call.kind;
-    bounds::check(new, old, call.restricted)?;
+    limits::check(new, old, call.restricted)?;
     let mut errors = validate::metadata(new, kind);
     if let Some(old) = old {
         errors.extend(validate::metadata_update(new, old, kind));

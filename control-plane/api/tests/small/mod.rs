@@ -5,14 +5,13 @@
 use std::sync::Arc;
 
 use evenkeel_api::{
-    Server, ServerBuilder,
-    access::{Attributes, Authorizer, Decision, UserInfo},
-    attributes_of,
-    failure::Failure,
+    Server, ServerBuilder, attributes_of,
+    auth::{Attributes, Authorizer, Decision, UserInfo},
     kind::{
         Cell, Column, Kind, KindScope, NameRule, Registry, RequestContext, Strategy, Subresource,
         SubresourceKind,
     },
+    status::Failure,
 };
 use evenkeel_shared::field::FieldError;
 use evenkeel_store::{Store, StoreOptions};
@@ -69,7 +68,7 @@ impl Strategy for Namespaces {
 struct Widgets;
 
 impl Strategy for Widgets {
-    fn independent_fields(&self) -> &'static [evenkeel_api::object::parse::Path] {
+    fn independent_fields(&self) -> &'static [evenkeel_shared::json::parse::Path] {
         &[&["status", "apiEnablements"]]
     }
 

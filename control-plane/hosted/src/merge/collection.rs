@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     change::Path,
-    same::{given, is_left, same},
+    equality::{given, is_left, same},
 };
 
 /// A list of named things.

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use super::{Merge, Place, Push, Resolution, Verdict, difference, dispute, verdict};
 use crate::{
     change::{Change, Path},
-    same::{given, is_left, is_older, same},
+    equality::{given, is_left, is_older, same},
 };
 
 /// Why a leaf that both sides changed is left alone.

@@ -12,24 +12,23 @@
 
 mod collection;
 mod leaf;
-mod overlay;
-mod settle;
-mod verdict;
+pub mod overlay;
+pub mod settle;
+mod three_way;
 
 use evenkeel_shared::hosted::{
     ConflictPolicy, Difference, Provider,
     table::{Field, Form},
 };
-use serde_json::{Map, Value};
-
 pub use leaf::is_on;
 pub use overlay::{fill, overlay};
+use serde_json::{Map, Value};
 pub use settle::{is_shown, settle};
-pub use verdict::{Verdict, verdict};
+pub use three_way::{Verdict, verdict};
 
 use crate::{
     change::{Change, Path},
-    same::given,
+    equality::given,
 };
 
 /// What is merged.

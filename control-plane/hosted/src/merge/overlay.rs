@@ -3,7 +3,7 @@
 use evenkeel_shared::hosted::table::{Field, Form};
 use serde_json::{Map, Value};
 
-use crate::same::{given, is_left};
+use crate::equality::{given, is_left};
 
 /// The cloud's config overlaid with every managed field: what people are shown. Pools that the config dropped (they are
 /// in the base) are left out.

@@ -8,8 +8,8 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     change::{Change, Path, Step},
+    equality::{given, same},
     operation::Operation,
-    same::{given, same},
 };
 
 /// The base after an operation that succeeded: what was sent, whatever the cloud shows by now and whatever the config has

@@ -8,15 +8,15 @@ pub mod models;
 
 use std::collections::BTreeMap;
 
+pub(crate) use amounts::Amounts;
 use evenkeel_shared::{
     binding::{Component, ReplicaRequirements},
     cluster::ResourceList,
     quantity::Quantity,
 };
+use models::{Fits, Models};
 
 use crate::fleet::Resources;
-pub(crate) use amounts::Amounts;
-use models::{Fits, Models};
 
 /// What one replica, or a set of components, needs: thousandths of a CPU, and units of everything else.
 pub(crate) type Needs<'a> = BTreeMap<&'a str, i64>;

@@ -13,8 +13,8 @@ use evenkeel_shared::binding::TargetCluster;
 
 use super::cells::{Layout, targets};
 use crate::{
-    groups::order::Candidate,
-    spread::axis::{Axes, Axis},
+    cluster_spread::order::Candidate,
+    topology_spread::axis::{Axes, Axis},
 };
 
 /// How the pods are spread.

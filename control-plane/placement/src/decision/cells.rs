@@ -1,6 +1,6 @@
 //! Topology spread constraints over the clusters of a fleet.
 //!
-//! They are laid over the cells of the clusters ([`super::ground`]). A cell has the labels of its nodes and of its cluster,
+//! They are laid over the cells of the clusters ([`super::cell_capacity`]). A cell has the labels of its nodes and of its cluster,
 //! and says where it is: cluster, provider, region and zone.
 
 use std::{
@@ -13,22 +13,22 @@ use k8s_openapi::api::core::v1::{PodSpec, TopologySpreadConstraint};
 
 use super::{
     Asked,
-    account::Term,
+    cell_capacity::Ground,
     choice::{Choice, Refusal},
-    ground::Ground,
-    reach::Reach,
+    eligible_nodes::Reach,
+    explanation::Term,
 };
 use crate::{
+    cluster_spread::order::Candidate,
     division::assign::Demand,
-    groups::order::Candidate,
     selector::Requirements,
-    spread::{
+    topology_spread::{
         Incoming, Labels, Node,
         axis::Axes,
         constraint::{Constraint, Counted},
         defaults::{Applicable, Defaults},
         explain::{Answer, Facts, explain},
-        places::Places,
+        nodes::Places,
         plan::{Plan, PlanError, Wish, plan},
     },
 };

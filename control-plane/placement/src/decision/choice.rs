@@ -8,19 +8,22 @@ use evenkeel_shared::{
 };
 
 use super::{
-    Asked,
-    account::Term,
-    cells::{self, Constraints, NoPlace},
-    reach::Reach,
+    Asked, cells,
+    cells::{Constraints, NoPlace},
+    eligible_nodes::Reach,
+    explanation::Term,
 };
 use crate::{
-    division::assign::{self, Demand, DivisionError, assign},
-    fleet::ClusterView,
-    groups::{
+    cluster_spread::{
         extend::extend,
         order::{Candidate, Need},
         select::{SelectError, select},
     },
+    division::{
+        assign,
+        assign::{Demand, DivisionError, assign},
+    },
+    fleet::ClusterView,
 };
 
 /// Why candidates do not do.

@@ -1,40 +1,40 @@
 //! Which clusters get a workload, and how many replicas each.
 //!
 //! - [`choice`]: among the clusters that may get it: groups, then division or spread
-//! - [`cells`]: topology spread constraints over clusters; [`ground`]: the cells that these have
+//! - [`cells`]: topology spread constraints over clusters; [`cell_capacity`]: the cells that these have
 //! - [`balance`]: how the pods that run are spread over them
-//! - [`reach`]: which of a cluster's nodes the pods may be on
-//! - [`outcome`]: what it comes to, in words; [`account`]: how it came about
+//! - [`eligible_nodes`]: which of a cluster's nodes the pods may be on
+//! - [`outcome`]: what it comes to, in words; [`explanation`]: how it came about
 
-pub mod account;
 pub mod balance;
+pub mod cell_capacity;
 pub mod cells;
 pub mod choice;
-pub mod ground;
+pub mod eligible_nodes;
+pub mod explanation;
 pub mod outcome;
-pub mod reach;
 
 use std::{borrow::Borrow, collections::HashSet};
 
 use evenkeel_shared::{
     binding::{ResourceBindingSpec, TargetCluster},
     placement::{ClusterAffinity, ClusterAffinityTerm, Placement},
-    stamps,
+    well_known,
 };
 
 pub use self::outcome::{Decision, Tally, reason};
 use self::{
-    account::Account,
     balance::Balance,
+    cell_capacity::Held,
     cells::{Layout, Pod},
     choice::{Choice, Chosen, choose},
-    ground::Held,
+    explanation::Account,
 };
 use crate::{
     candidates::{Workload, candidates, explain},
     fleet::ClusterView,
-    occupancy,
-    spread::defaults::{Defaults, NONE},
+    reservations,
+    topology_spread::defaults::{Defaults, NONE},
 };
 
 /// Something that the policy names is not there yet.
@@ -64,7 +64,7 @@ pub struct Asked<'a> {
     /// The constraints of workloads that have none.
     pub defaults: &'a Defaults,
     /// What other workloads hold; `None`: it is alone.
-    pub others: Option<&'a occupancy::Others>,
+    pub others: Option<&'a reservations::Others>,
     /// Why nothing new may be placed yet.
     pub held_back: Option<Wait<'a>>,
     /// Somebody wants to know how it comes about.
@@ -126,7 +126,7 @@ pub fn decide(asked: Asked<'_>, fleet: &[impl Borrow<ClusterView>]) -> Decision 
     }
     if !matches!(
         binding.scheduler_name.as_str(),
-        "" | stamps::DEFAULT_SCHEDULER
+        "" | well_known::DEFAULT_SCHEDULER
     ) {
         return stay(
             reason::SUSPENDED,

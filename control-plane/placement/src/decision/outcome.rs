@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use evenkeel_shared::binding::TargetCluster;
 
-use super::account::Account;
+use super::explanation::Account;
 use crate::candidates::{Rejection, reasons};
 
 /// The reasons of the Scheduled condition.
 pub mod reason {
     /// Placed.
-    pub const SUCCESS: &str = evenkeel_shared::stamps::REASON_SCHEDULED;
+    pub const SUCCESS: &str = evenkeel_shared::well_known::REASON_SCHEDULED;
     /// No cluster may get it.
-    pub const NO_CLUSTER_FIT: &str = evenkeel_shared::stamps::REASON_NO_CLUSTER_FIT;
+    pub const NO_CLUSTER_FIT: &str = evenkeel_shared::well_known::REASON_NO_CLUSTER_FIT;
     /// The clusters that may get it do not do: too few groups, too little room, no place under the constraints.
     pub const UNSCHEDULABLE: &str = "Unschedulable";
     /// Its placement is suspended, or left to another scheduler.

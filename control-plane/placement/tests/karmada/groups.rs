@@ -1,11 +1,11 @@
 use std::collections::BTreeSet;
 
 use evenkeel_placement::{
-    fleet::ClusterView,
-    groups::{
+    cluster_spread::{
         order::{Candidate, Need},
         select::{SelectError, select},
     },
+    fleet::ClusterView,
 };
 use evenkeel_shared::{
     binding::ResourceBindingSpec,

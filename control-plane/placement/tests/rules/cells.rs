@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use evenkeel_placement::{
     decision::{Asked, Decision, balance, balance::Balance, cells::Pod, decide},
     fleet::{ClusterView, Resources},
-    spread::defaults::{Defaults, NONE},
     topology::{Cell, Topology},
+    topology_spread::defaults::{Defaults, NONE},
 };
 use evenkeel_shared::{
     binding::{ResourceBindingSpec, TargetCluster},

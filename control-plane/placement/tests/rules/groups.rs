@@ -1,6 +1,6 @@
 //! The choice of groups against a walk of all sets.
 
-use evenkeel_placement::groups::{
+use evenkeel_placement::cluster_spread::{
     choose::{Group, choose},
     order::Limits,
 };

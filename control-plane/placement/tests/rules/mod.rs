@@ -2,7 +2,7 @@
 
 mod capacity;
 mod cells;
-mod company;
+mod contention;
 mod decision;
 mod division;
 mod groups;

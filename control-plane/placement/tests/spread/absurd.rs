@@ -1,9 +1,9 @@
 //! Sizes that no fleet has end in a result or an error, soon.
 
-use evenkeel_placement::spread::{
+use evenkeel_placement::topology_spread::{
     axis::Axes,
     batch::{Request, place},
-    places::by_name,
+    nodes::by_name,
     plan::{PlanError, Wish, plan},
 };
 

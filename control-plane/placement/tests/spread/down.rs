@@ -2,13 +2,15 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use evenkeel_placement::spread::axis::{Axes, Axis};
+use evenkeel_placement::topology_spread::axis::{Axes, Axis};
 use proptest::prelude::*;
 
-use crate::cases::cases;
-use crate::spread::{
-    instances::Instance,
-    plans::{planned, running},
+use crate::{
+    cases::cases,
+    spread::{
+        instances::Instance,
+        plans::{planned, running},
+    },
 };
 
 /// One constraint with the replicas counted in: pods by domain, and by place the domain that a replica there is counted in.

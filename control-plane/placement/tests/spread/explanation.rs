@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use evenkeel_placement::spread::{
+use evenkeel_placement::topology_spread::{
     explain::{Answer, Explanation, Facts, explain},
-    places::{Exclusion, by_name},
+    nodes::{Exclusion, by_name},
     plan::plan,
 };
 use serde_json::json;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use evenkeel_placement::spread::{
+use evenkeel_placement::topology_spread::{
     axis::{Axes, Axis, HOSTNAME},
     constraint::{Constraint, Counted},
-    places::TopologyKey,
+    nodes::TopologyKey,
 };
 use proptest::prelude::*;
 

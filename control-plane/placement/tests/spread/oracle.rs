@@ -1,12 +1,14 @@
 //! The engine against every solution that there is, where there are few.
 
-use evenkeel_placement::spread::{axis::Axes, filter::Filter};
+use evenkeel_placement::topology_spread::{axis::Axes, filter::Filter};
 use proptest::prelude::*;
 
-use crate::cases::cases;
-use crate::spread::{
-    instances::{Instance, one_hard, one_soft, several},
-    plans::planned,
+use crate::{
+    cases::cases,
+    spread::{
+        instances::{Instance, one_hard, one_soft, several},
+        plans::planned,
+    },
 };
 
 /// Every way to put `replicas` on places that hold at most `limits`.

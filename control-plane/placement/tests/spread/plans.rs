@@ -1,16 +1,18 @@
 //! What holds of plans.
 
-use evenkeel_placement::spread::{
+use evenkeel_placement::topology_spread::{
     axis::Axes,
     check::check,
     filter::Filter,
-    places::{Exclusion, TopologyKey, by_name},
+    nodes::{Exclusion, TopologyKey, by_name},
     plan::{Plan, Wish, plan},
 };
 use proptest::{prelude::*, sample::Index};
 
-use crate::cases::cases;
-use crate::spread::instances::{Instance, fleet, instance, one_hard, several};
+use crate::{
+    cases::cases,
+    spread::instances::{Instance, fleet, instance, one_hard, several},
+};
 
 /// A plan of an instance; nothing is excluded.
 pub fn planned(instance: &Instance, previous: &[u64], replicas: u64) -> Plan {
@@ -54,7 +56,7 @@ pub fn running() -> impl Strategy<Value = (Instance, Vec<u64>)> {
 
 /// Places of an instance put in another order.
 fn shuffled(instance: &Instance, previous: &[u64], by: &[usize]) -> (Instance, Vec<u64>) {
-    let axes = |axes: &[evenkeel_placement::spread::axis::Axis]| {
+    let axes = |axes: &[evenkeel_placement::topology_spread::axis::Axis]| {
         let mut axes = axes.to_vec();
         for axis in &mut axes {
             axis.key = std::sync::Arc::new(TopologyKey {

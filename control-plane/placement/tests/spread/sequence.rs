@@ -1,16 +1,18 @@
 //! A batch is a sequence of single decisions, only faster.
 
-use evenkeel_placement::spread::{
+use evenkeel_placement::topology_spread::{
     axis::Axes,
     batch::{Placed, Request, place},
     filter::{Filter, Verdict},
-    places::by_name,
+    nodes::by_name,
     score::score,
 };
 use proptest::prelude::*;
 
-use crate::cases::cases;
-use crate::spread::instances::{Instance, fleet, instance, several};
+use crate::{
+    cases::cases,
+    spread::instances::{Instance, fleet, instance, several},
+};
 
 /// Places one replica after the other by the exact engine.
 fn one_by_one(axes: &Axes, names: &[&str], capacity: &[u64], replicas: u64) -> Placed {

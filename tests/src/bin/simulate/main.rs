@@ -9,9 +9,6 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// A simulated member cluster, or a cloud with AKS, EKS and GKE in it.
 #[derive(Parser)]
 #[command(version, about)]

@@ -1,7 +1,7 @@
 //! Who may do what.
 
 use evenkeel_tests::{
-    authority::Validity,
+    ca::Validity,
     harness::{ControlPlane, eventually},
 };
 

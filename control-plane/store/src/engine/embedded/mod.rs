@@ -5,13 +5,13 @@
 //! thread that writes a `batch` at a time, `delay` says how long one gathers, `mend` opens the file again after a fault of
 //! the disk, and `copy` makes backups.
 
+mod backup;
 mod batch;
-mod copy;
 mod delay;
 mod file;
 mod layout;
-mod mend;
 mod open;
+mod recovery;
 mod writer;
 
 use std::{
@@ -24,20 +24,18 @@ use std::{
     thread::{self, Thread},
 };
 
+pub(crate) use backup::verify_and_advance;
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt as _, ready};
 use redb::{Database, ReadTransaction, ReadableDatabase as _, ReadableTable as _};
 use tokio::sync::{mpsc, oneshot};
 
 pub use self::layout::FORMAT;
-pub(crate) use self::{
-    copy::verify_and_advance,
-    open::{FILE_NAME, RESTORING_NAME, damaged, io_error, sync_dir},
-};
+pub(crate) use self::open::{FILE_NAME, RESTORING_NAME, damaged, io_error, sync_dir};
 use self::{
     file::Costs,
     layout::{DELETIONS, META, OBJECTS, STATE},
-    mend::Home,
+    recovery::Home,
     writer::{Reply, Request, Shared, Writer},
 };
 use super::{
@@ -83,7 +81,7 @@ impl EmbeddedEngine {
                 cache_bytes: options.engine_cache_bytes,
                 costs: Arc::clone(&costs),
             },
-            pause: mend::FIRST_PAUSE,
+            pause: recovery::FIRST_PAUSE,
             shared: Arc::clone(&shared),
             requests,
             revision: opened.revision,
@@ -256,7 +254,7 @@ impl Engine for EmbeddedEngine {
     }
 
     fn backup(&self, to: PathBuf) -> BoxFuture<'_, Result<Revision, EngineError>> {
-        self.blocking(move |database, _| copy::backup(database, &to))
+        self.blocking(move |database, _| backup::backup(database, &to))
             .boxed()
     }
 

@@ -21,10 +21,12 @@ use tokio::{
 };
 
 use super::{
-    batch::{self, Batch, Made, Transaction},
+    batch,
+    batch::{Batch, Made, Transaction},
     delay::Delay,
-    layout::{self, DELETIONS, META, OBJECTS, STATE},
-    mend::{FIRST_PAUSE, Home},
+    layout,
+    layout::{DELETIONS, META, OBJECTS, STATE},
+    recovery::{FIRST_PAUSE, Home},
 };
 use crate::{
     Object, Revision, Write,

@@ -8,12 +8,12 @@ use super::{
     EtcdEngine,
     client::refusal,
     layout::FORMAT,
-    presence,
-    txn::compare,
-    wire::{
-        self, Answer, Done, Op, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest,
+    lease, proto,
+    proto::{
+        Answer, Done, Op, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest,
         TxnResponse,
     },
+    txn::compare,
 };
 use crate::{
     Precondition, Revision,
@@ -54,9 +54,9 @@ impl EtcdEngine {
         let revision = if let Some(fence) = fence {
             self.put_as(&fence, put).await?
         } else {
-            let call = self.client.call(wire::PUT, put);
+            let call = self.client.call(proto::PUT, put);
             let done: Done = call.await.map_err(|status| refusal(&status))?;
-            wire::at(done.header.as_ref())
+            proto::at(done.header.as_ref())
         };
         self.wait_for(revision).await
     }
@@ -86,10 +86,10 @@ impl EtcdEngine {
         };
         let found = |range: &RangeResponse| {
             let kv = range.kvs.first()?;
-            Some((kv.value.clone(), wire::revision(kv.mod_revision)))
+            Some((kv.value.clone(), proto::revision(kv.mod_revision)))
         };
         // On its own: an etcd without room refuses everything that might write.
-        let call = self.client.insist(wire::RANGE, read.clone());
+        let call = self.client.insist(proto::RANGE, read.clone());
         let standing: RangeResponse = call.await.map_err(|status| refusal(&status))?;
         if let Some(standing) = found(&standing) {
             return Ok(standing);
@@ -108,28 +108,28 @@ impl EtcdEngine {
                 op: Some(Op::Range(read)),
             }],
         };
-        let call = self.client.insist(wire::TXN, question);
+        let call = self.client.insist(proto::TXN, question);
         let answer: TxnResponse = call.await.map_err(|status| refusal(&status))?;
         let standing = answer.responses.iter().find_map(|response| {
             let Answer::Range(range) = response.answer.as_ref()?;
             found(range)
         });
-        Ok(standing.unwrap_or((value, wire::at(answer.header.as_ref()))))
+        Ok(standing.unwrap_or((value, proto::at(answer.header.as_ref()))))
     }
 
     /// Puts a key, if nobody else has led since.
     async fn put_as(&self, fence: &Fence, put: PutRequest) -> Result<Revision, EngineError> {
         let question = TxnRequest {
-            compare: vec![presence::holds(fence)],
+            compare: vec![lease::holds(fence)],
             success: vec![RequestOp {
                 op: Some(Op::Put(put)),
             }],
             failure: Vec::new(),
         };
-        let call = self.client.call(wire::TXN, question);
+        let call = self.client.call(proto::TXN, question);
         let answer: TxnResponse = call.await.map_err(|status| refusal(&status))?;
         if answer.succeeded {
-            Ok(wire::at(answer.header.as_ref()))
+            Ok(proto::at(answer.header.as_ref()))
         } else {
             Err(self.comes_late(fence))
         }

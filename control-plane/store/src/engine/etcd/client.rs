@@ -16,8 +16,8 @@ use tonic::{
 use tonic_prost::ProstCodec;
 
 use super::{
-    EtcdOptions, Login,
-    wire::{self, WatchCreate, WatchRequest, WatchResponse},
+    EtcdOptions, Login, proto,
+    proto::{WatchCreate, WatchRequest, WatchResponse},
 };
 use crate::engine::EngineError;
 
@@ -148,7 +148,7 @@ impl Client {
         let open = async {
             ready(&mut grpc).await?;
             let codec = ProstCodec::<WatchRequest, WatchResponse>::default();
-            let path = PathAndQuery::from_static(wire::WATCH);
+            let path = PathAndQuery::from_static(proto::WATCH);
             grpc.streaming(self.request(requests), path, codec).await
         };
         let opened = self.within(AT_ONCE, index, open).await;
@@ -163,15 +163,15 @@ impl Client {
     }
 
     /// Renews a lease once: how it stands.
-    pub async fn keep_alive(&self, lease: i64) -> Result<wire::Lease, Status> {
+    pub async fn keep_alive(&self, lease: i64) -> Result<proto::Lease, Status> {
         let (index, mut grpc) = self.grpc();
-        let requests = futures::stream::iter([wire::OfLease { id: lease }]);
+        let requests = futures::stream::iter([proto::OfLease { id: lease }]);
         // An open stream of requests: etcd answers before it looks whether there are more.
         let requests = requests.chain(futures::stream::pending());
         let renew = async {
             ready(&mut grpc).await?;
-            let codec = ProstCodec::<wire::OfLease, wire::Lease>::default();
-            let path = PathAndQuery::from_static(wire::KEEP_ALIVE);
+            let codec = ProstCodec::<proto::OfLease, proto::Lease>::default();
+            let path = PathAndQuery::from_static(proto::KEEP_ALIVE);
             let answers = grpc.streaming(self.request(requests), path, codec).await?;
             answers.into_inner().message().await
         };
@@ -206,12 +206,12 @@ impl Client {
         let Some(login) = &self.login else {
             return Ok(());
         };
-        let question = wire::AuthenticateRequest {
+        let question = proto::AuthenticateRequest {
             name: login.user.clone(),
             password: login.password.clone(),
         };
         *self.token.write() = None;
-        let answer: wire::AuthenticateResponse = self.once(wire::AUTHENTICATE, question).await?;
+        let answer: proto::AuthenticateResponse = self.once(proto::AUTHENTICATE, question).await?;
         let token = answer
             .token
             .parse()

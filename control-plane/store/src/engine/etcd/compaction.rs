@@ -7,8 +7,10 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    client::{self, Client, refusal},
-    wire::{self, Done},
+    client,
+    client::{Client, refusal},
+    proto,
+    proto::Done,
 };
 use crate::Revision;
 
@@ -78,10 +80,10 @@ impl Compactor {
         };
         let client = Arc::clone(&self.client);
         let task = tokio::spawn(async move {
-            let question = wire::CompactRequest {
-                revision: wire::signed(revision),
+            let question = proto::CompactRequest {
+                revision: proto::signed(revision),
             };
-            let done: Result<Done, _> = client.call(wire::COMPACT, question).await;
+            let done: Result<Done, _> = client.call(proto::COMPACT, question).await;
             match done {
                 // Another replica was first.
                 Err(status) if client::is_compacted(&status) => {}

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::wire::{KeyValue, revision};
+use super::proto::{KeyValue, revision};
 use crate::{Body, Key, Object, Resource, StoreOptions, engine::Blob};
 
 /// The version of this layout.

@@ -3,9 +3,11 @@
 use bytes::Bytes;
 
 use super::{
-    client::{self, Client},
+    client,
+    client::Client,
     layout::Layout,
-    wire::{self, RangeRequest, RangeResponse},
+    proto,
+    proto::{RangeRequest, RangeResponse},
 };
 use crate::{
     StoreOptions,
@@ -27,11 +29,11 @@ pub async fn page(
         key: span.start,
         range_end: span.end,
         limit: i64::try_from(query.limit).unwrap_or(i64::MAX),
-        revision: query.at.map_or(0, wire::signed),
+        revision: query.at.map_or(0, proto::signed),
         keys_only: false,
     };
     let answer: RangeResponse = client
-        .insist(wire::RANGE, question)
+        .insist(proto::RANGE, question)
         .await
         .map_err(
             |status| match query.at.filter(|_| client::is_compacted(&status)) {
@@ -46,7 +48,9 @@ pub async fn page(
         .collect::<Result<_, _>>()?;
     Ok(Page {
         objects,
-        revision: query.at.unwrap_or_else(|| wire::at(answer.header.as_ref())),
+        revision: query
+            .at
+            .unwrap_or_else(|| proto::at(answer.header.as_ref())),
         more: answer.more,
     })
 }
@@ -60,9 +64,9 @@ pub async fn blobs(client: &Client, layout: &Layout) -> Result<Vec<(Blob, Bytes)
             range_end: span.end,
             ..RangeRequest::default()
         };
-        let call = client.insist(wire::RANGE, question);
+        let call = client.insist(proto::RANGE, question);
         let answer: RangeResponse = call.await.map_err(|status| client::refusal(&status))?;
-        let read = |kv: wire::KeyValue| Some((layout.read_blob(&kv.key)?, kv.value));
+        let read = |kv: proto::KeyValue| Some((layout.read_blob(&kv.key)?, kv.value));
         blobs.extend(answer.kvs.into_iter().filter_map(read));
     }
     Ok(blobs)

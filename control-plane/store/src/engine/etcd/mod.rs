@@ -12,13 +12,13 @@
 mod blobs;
 mod client;
 mod compaction;
-mod feed;
 mod layout;
+mod lease;
 mod load;
-mod presence;
-mod recency;
+mod proto;
+mod read_barrier;
 mod txn;
-mod wire;
+mod watch;
 mod writers;
 
 use std::{
@@ -41,12 +41,12 @@ pub use self::compaction::Retention;
 use self::{
     client::{Client, refusal},
     compaction::Compactor,
-    feed::{Feed, Seen},
     layout::Layout,
-    presence::Presence,
-    recency::Recency,
+    lease::Presence,
+    proto::{Answer, TxnRequest, TxnResponse},
+    read_barrier::Recency,
     txn::{compare, culprit, head, operation},
-    wire::{Answer, TxnRequest, TxnResponse},
+    watch::{Feed, Seen},
 };
 use super::{
     Blob, Counters, Engine, EngineError, History, Page, RangeQuery, Sink, TransactError,
@@ -211,7 +211,7 @@ impl EtcdEngine {
                 .iter()
                 .zip(&keys)
                 .map(|((_, precondition), key)| compare(key.clone(), *precondition))
-                .chain(fence.as_ref().map(presence::holds))
+                .chain(fence.as_ref().map(lease::holds))
                 .collect(),
             success: writes
                 .into_iter()
@@ -224,7 +224,7 @@ impl EtcdEngine {
                 .map(head)
                 .collect(),
         };
-        let call = self.client.call(wire::TXN, question);
+        let call = self.client.call(proto::TXN, question);
         let answer: TxnResponse = call.await.map_err(|status| refusal(&status))?;
         if !answer.succeeded {
             let found = answer
@@ -236,11 +236,11 @@ impl EtcdEngine {
                 });
             if let Some(fence) = fence {
                 let term = found.clone().next_back().flatten();
-                if term.map(|kv| wire::revision(kv.create_revision)) != Some(fence.term) {
+                if term.map(|kv| proto::revision(kv.create_revision)) != Some(fence.term) {
                     return Err(self.comes_late(&fence).into());
                 }
             }
-            let heads = found.map(|kv| Some(wire::revision(kv?.mod_revision)));
+            let heads = found.map(|kv| Some(proto::revision(kv?.mod_revision)));
             let (key, head) = culprit(&conditions, heads);
             // What stands in the way is told from the cache.
             if let Some(head) = head {
@@ -249,7 +249,7 @@ impl EtcdEngine {
             return Err(TransactError::Conflict(key));
         }
         self.transactions.fetch_add(1, Ordering::Relaxed);
-        let revision = wire::at(answer.header.as_ref());
+        let revision = proto::at(answer.header.as_ref());
         self.wait_for(revision).await?;
         writer.made(revision).ok_or_else(|| {
             EngineError::failed("the write was made, and was overtaken by too many others").into()

@@ -2,7 +2,10 @@
 
 use bytes::Bytes;
 
-use super::wire::{self, Compare, Expected, Op, PutRequest, RangeRequest, RequestOp, Target};
+use super::{
+    proto,
+    proto::{Compare, Expected, Op, PutRequest, RangeRequest, RequestOp, Target},
+};
 use crate::{Change, Key, Precondition, Revision};
 
 /// The write whose precondition does not hold, and the revision that stands there.
@@ -30,7 +33,7 @@ pub fn culprit(
 pub fn compare(key: Bytes, precondition: Precondition) -> Compare {
     let (target, expected) = match precondition {
         Precondition::Absent => (Target::Create, Expected::Create(0)),
-        Precondition::At(revision) => (Target::Mod, Expected::Mod(wire::signed(revision))),
+        Precondition::At(revision) => (Target::Mod, Expected::Mod(proto::signed(revision))),
     };
     Compare {
         target: target.into(),
@@ -47,7 +50,7 @@ pub fn operation(key: Bytes, change: Change) -> RequestOp {
                 value: body.json.into(),
                 lease: 0,
             }),
-            Change::Delete => Op::Delete(wire::DeleteRequest { key }),
+            Change::Delete => Op::Delete(proto::DeleteRequest { key }),
         }),
     }
 }

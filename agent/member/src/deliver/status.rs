@@ -1,0 +1,394 @@
+//! What a Work's status says after its manifests were brought to the member.
+
+use std::collections::BTreeMap;
+
+use evenkeel_shared::{
+    condition,
+    well_known::{
+        APPLIED, DEGRADED, DISPATCHING, REASON_APPLIED_FAILED, REASON_APPLIED_SUCCESSFUL,
+        REASON_DISPATCHING, REASON_SUSPEND_DISPATCHING, RELEASED,
+    },
+    work::{Health, ManifestStatus, ResourceIdentifier, Work, WorkStatus},
+};
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use serde_json::{Map, Value, json};
+
+use super::{diagnosis::Cause, job, manifest::ObjectKey};
+
+/// Longest message of a condition, in bytes.
+const LONGEST_MESSAGE: usize = 4096;
+
+/// What became of one manifest.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Fate {
+    /// It is in the member, and does so.
+    Placed {
+        status: Option<Value>,
+        health: Health,
+    },
+    /// It is not, and why.
+    Failed(String),
+    /// The manifest was not applied, and `status` describes the object of an earlier manifest.
+    Rejected { why: String, status: Option<Value> },
+    /// The member could not be asked: nothing new is known.
+    Unasked(String),
+}
+
+/// One manifest: its place in the Work and what became of it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Result {
+    pub ordinal: usize,
+    /// `None`: it names nothing.
+    pub key: Option<ObjectKey>,
+    pub plural: String,
+    pub fate: Fate,
+}
+
+/// What a reconcile learned about pods that do not run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Pods {
+    /// All pods run, or the member names no cause.
+    NoCause,
+    /// The member was not asked, so the last cause stands.
+    NotAsked,
+    /// The pods of this object do not run.
+    Stalled(ObjectKey, Cause),
+}
+
+/// Returns a condition that describes the current generation of a Work.
+fn observed(
+    work: &Work,
+    (type_, status, reason): (&str, &str, &str),
+    message: &str,
+    now: Timestamp,
+) -> Condition {
+    let mut message = message.to_owned();
+    if message.len() > LONGEST_MESSAGE {
+        message.truncate(message.floor_char_boundary(LONGEST_MESSAGE - 4));
+        message.push_str(" ...");
+    }
+    Condition {
+        observed_generation: work.metadata.generation,
+        ..condition::new(type_, status, reason, &message, now)
+    }
+}
+
+/// The status of a Work that is held. `unchanged`: its manifests are those that were applied, so their result still holds.
+pub fn suspended(work: &Work, unchanged: bool, now: Timestamp) -> WorkStatus {
+    let mut status = work.status.clone().unwrap_or_default();
+    if unchanged {
+        for condition in &mut status.conditions {
+            if [APPLIED, DEGRADED].contains(&condition.type_.as_str()) {
+                condition.observed_generation = work.metadata.generation;
+            }
+        }
+    }
+    let held = (DISPATCHING, "False", REASON_SUSPEND_DISPATCHING);
+    let held = observed(work, held, "Work dispatching is in a suspended state.", now);
+    condition::set(&mut status.conditions, held);
+    status
+}
+
+/// The status of a Work without manifests: what it placed before is still there, and still its own.
+pub fn empty(work: &Work, now: Timestamp) -> WorkStatus {
+    let mut status = work.status.clone().unwrap_or_default();
+    let message = "the Work has no manifests: what it placed stays until the Work is deleted";
+    let applied = observed(
+        work,
+        (APPLIED, "False", REASON_APPLIED_FAILED),
+        message,
+        now,
+    );
+    condition::set(&mut status.conditions, applied);
+    status
+}
+
+/// The last status of a Work that left objects in the member. The control plane turns it into an event.
+pub fn released(work: &Work, message: &str, now: Timestamp) -> WorkStatus {
+    let mut status = work.status.clone().unwrap_or_default();
+    let released = observed(work, (RELEASED, "True", "DataProtected"), message, now);
+    condition::set(&mut status.conditions, released);
+    status
+}
+
+/// The status of a Work after its manifests were applied. While the member cannot be asked, the last result stands, but only
+/// for the generation that it was reported for.
+pub fn delivered(work: &Work, results: &[Result], pods: &Pods, now: Timestamp) -> WorkStatus {
+    let mut status = work.status.clone().unwrap_or_default();
+    let dispatching = (DISPATCHING, "True", REASON_DISPATCHING);
+    let message = "Work is being dispatched to member clusters.";
+    condition::set(
+        &mut status.conditions,
+        observed(work, dispatching, message, now),
+    );
+    let known = condition::find(&status.conditions, APPLIED)
+        .is_some_and(|applied| applied.observed_generation == work.metadata.generation);
+    if let Some(applied) = applied(work, results, known, now) {
+        condition::set(&mut status.conditions, applied);
+    }
+    match pods {
+        Pods::Stalled(key, cause) => {
+            let message = format!("{key}: {}", cause.message);
+            let degraded = observed(work, (DEGRADED, "True", &cause.reason), &message, now);
+            condition::set(&mut status.conditions, degraded);
+        }
+        Pods::NotAsked if work.current_condition(DEGRADED).is_some() => {}
+        Pods::NotAsked | Pods::NoCause => status.conditions.retain(|one| one.type_ != DEGRADED),
+    }
+    let degraded = condition::find(&status.conditions, DEGRADED).map(|one| one.message.clone());
+    let mut before: BTreeMap<_, _> = std::mem::take(&mut status.manifest_statuses)
+        .into_iter()
+        .map(|manifest| (identity(&manifest.identifier), manifest))
+        .collect();
+    status.manifest_statuses = results
+        .iter()
+        .filter_map(|result| {
+            let key = result.key.as_ref()?;
+            let identifier = identifier(result, key);
+            let last = before.remove(&identity(&identifier));
+            let is_degraded = |message: &String| message.starts_with(&format!("{key}: "));
+            let (status, health) = match &result.fate {
+                Fate::Placed { status, .. } if degraded.as_ref().is_some_and(is_degraded) => {
+                    (status.clone(), Some(Health::Unhealthy))
+                }
+                Fate::Placed { status, health } => (status.clone(), Some(health.clone())),
+                Fate::Rejected { status, .. } => (status.clone(), Some(Health::Unknown)),
+                Fate::Unasked(_) if known => last.map(|last| (last.status, last.health))?,
+                Fate::Unasked(_) => (last?.status, Some(Health::Unknown)),
+                // The status of a finished Job is the record that it ran.
+                Fate::Failed(_) => {
+                    let is_final = |status: &Value| job::finished(status).is_some();
+                    let status = last?.status.filter(|one| job::is_job(key) && is_final(one));
+                    (Some(status?), Some(Health::Unknown))
+                }
+            };
+            Some(ManifestStatus {
+                identifier,
+                status,
+                health,
+            })
+        })
+        .collect();
+    status
+}
+
+fn applied(work: &Work, results: &[Result], known: bool, now: Timestamp) -> Option<Condition> {
+    let mut troubles = Vec::new();
+    let mut unasked = false;
+    for result in results {
+        let why = match &result.fate {
+            Fate::Placed { .. } => continue,
+            Fate::Failed(why) | Fate::Rejected { why, .. } => why,
+            Fate::Unasked(why) => {
+                unasked = true;
+                why
+            }
+        };
+        match &result.key {
+            Some(key) => troubles.push(format!("{key}: {why}")),
+            None => troubles.push(format!("manifest {}: {why}", result.ordinal)),
+        }
+    }
+    if troubles.is_empty() {
+        let applied = (APPLIED, "True", REASON_APPLIED_SUCCESSFUL);
+        return Some(observed(
+            work,
+            applied,
+            "Manifest has been successfully applied",
+            now,
+        ));
+    }
+    let only_unasked = unasked
+        && results
+            .iter()
+            .all(|result| matches!(result.fate, Fate::Placed { .. } | Fate::Unasked(_)));
+    if only_unasked && known {
+        return None;
+    }
+    let placed = results.len() - troubles.len();
+    let message = format!(
+        "Failed to apply all manifests ({placed}/{}): {}",
+        results.len(),
+        troubles.join("; ")
+    );
+    Some(observed(
+        work,
+        (APPLIED, "False", REASON_APPLIED_FAILED),
+        &message,
+        now,
+    ))
+}
+
+fn identity(identifier: &ResourceIdentifier) -> (String, String, String, String, String) {
+    let ResourceIdentifier {
+        group,
+        version,
+        kind,
+        namespace,
+        name,
+        ..
+    } = identifier.clone();
+    (group, version, kind, namespace, name)
+}
+
+fn identifier(result: &Result, key: &ObjectKey) -> ResourceIdentifier {
+    let (group, version) = key.group_version();
+    ResourceIdentifier {
+        ordinal: i32::try_from(result.ordinal).unwrap_or(i32::MAX),
+        group: group.to_owned(),
+        version: version.to_owned(),
+        kind: key.kind.clone(),
+        resource: result.plural.clone(),
+        namespace: key.namespace.clone(),
+        name: key.name.clone(),
+    }
+}
+
+/// The object that an identifier names.
+pub fn key_of(identifier: &ResourceIdentifier) -> ObjectKey {
+    ObjectKey {
+        api_version: if identifier.group.is_empty() {
+            identifier.version.clone()
+        } else {
+            format!("{}/{}", identifier.group, identifier.version)
+        },
+        kind: identifier.kind.clone(),
+        namespace: identifier.namespace.clone(),
+        name: identifier.name.clone(),
+    }
+}
+
+/// The merge patch that makes a Work's status say this, or nothing to write. It names the version that it was made
+/// from, because conditions are a list and others may have theirs in it.
+pub fn patch(work: &Work, wanted: &WorkStatus) -> Option<Value> {
+    let nothing = WorkStatus::default();
+    let current = work.status.as_ref().unwrap_or(&nothing);
+    let mut status = Map::new();
+    if current.conditions != wanted.conditions {
+        status.insert("conditions".to_owned(), json!(wanted.conditions));
+    }
+    if current.manifest_statuses != wanted.manifest_statuses {
+        status.insert(
+            "manifestStatuses".to_owned(),
+            json!(wanted.manifest_statuses),
+        );
+    }
+    if status.is_empty() {
+        return None;
+    }
+    Some(json!({
+        "metadata": { "resourceVersion": work.metadata.resource_version },
+        "status": status,
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn delivered(work: &Work, results: &[Result], now: Timestamp) -> WorkStatus {
+        super::delivered(work, results, &Pods::NoCause, now)
+    }
+
+    fn at(second: i64) -> Timestamp {
+        Timestamp::from_second(second).unwrap()
+    }
+
+    fn result(name: &str, fate: Fate) -> Result {
+        Result {
+            ordinal: 0,
+            key: Some(ObjectKey {
+                api_version: "apps/v1".into(),
+                kind: "Deployment".into(),
+                namespace: "n".into(),
+                name: name.into(),
+            }),
+            plural: "deployments".into(),
+            fate,
+        }
+    }
+
+    fn placed() -> Fate {
+        Fate::Placed {
+            status: Some(json!({"replicas": 2})),
+            health: Health::Healthy,
+        }
+    }
+
+    fn applied_of(status: &WorkStatus) -> (String, String) {
+        let applied = condition::find(&status.conditions, APPLIED).unwrap();
+        (applied.status.clone(), applied.message.clone())
+    }
+
+    #[test]
+    fn all_placed() {
+        let work = Work::default();
+        let status = delivered(&work, &[result("a", placed())], at(5));
+        assert_eq!(
+            applied_of(&status),
+            (
+                "True".into(),
+                "Manifest has been successfully applied".into()
+            )
+        );
+        let identifier = &status.manifest_statuses[0].identifier;
+        assert_eq!(
+            (identifier.group.as_str(), identifier.version.as_str()),
+            ("apps", "v1")
+        );
+        assert_eq!(key_of(identifier), result("a", placed()).key.unwrap());
+    }
+
+    #[test]
+    fn a_failure_names_the_object_and_the_count() {
+        let results = [
+            result("a", placed()),
+            result("b", Fate::Failed("no room".into())),
+        ];
+        let status = delivered(&Work::default(), &results, at(5));
+        assert_eq!(
+            applied_of(&status),
+            (
+                "False".into(),
+                "Failed to apply all manifests (1/2): Deployment n/b: no room".into()
+            )
+        );
+        assert_eq!(status.manifest_statuses.len(), 1);
+    }
+
+    #[test]
+    fn a_member_that_is_away_changes_nothing_that_is_known() {
+        let mut work = Work::default();
+        let unasked = || [result("a", Fate::Unasked("connection refused".into()))];
+        let first = delivered(&work, &unasked(), at(1));
+        assert_eq!(applied_of(&first).0, "False");
+        work.status = Some(delivered(&work, &[result("a", placed())], at(2)));
+        let later = delivered(&work, &unasked(), at(3));
+        assert_eq!(Some(&later), work.status.as_ref());
+        assert_eq!(patch(&work, &later), None);
+
+        work.metadata.generation = Some(2);
+        let edited = delivered(&work, &unasked(), at(4));
+        assert_eq!(applied_of(&edited).0, "False");
+        assert_eq!(edited.manifest_statuses[0].health, Some(Health::Unknown));
+    }
+
+    #[test]
+    fn suspension_keeps_what_was_said() {
+        let mut work = Work::default();
+        work.status = Some(delivered(&work, &[result("a", placed())], at(1)));
+        let held = suspended(&work, true, at(2));
+        let dispatching = condition::find(&held.conditions, DISPATCHING).unwrap();
+        assert_eq!(dispatching.reason, "SuspendDispatching");
+        assert_eq!(applied_of(&held).0, "True");
+        assert_eq!(held.manifest_statuses.len(), 1);
+    }
+
+    #[test]
+    fn long_messages_are_cut_between_characters() {
+        let results = [result("a", Fate::Failed("ä".repeat(5000)))];
+        let message = applied_of(&delivered(&Work::default(), &results, at(1))).1;
+        assert!(message.len() <= LONGEST_MESSAGE && message.ends_with(" ..."));
+    }
+}

@@ -1,0 +1,309 @@
+//! List, then watch, for ever: what the agent knows of both sides comes through here.
+//!
+//! Lists are read in pages and item by item, watches line by line; at most one object is held at a time. A watch that
+//! ends is opened again where it ended; one that cannot be (410) begins with a new list. So does every watch of a member
+//! that was interrupted: see [`Sink::RELISTS_AFTER_INTERRUPTION`].
+
+mod items;
+mod lines;
+#[cfg(test)]
+mod tests;
+
+use std::{future::Future, time::Duration};
+
+use futures::StreamExt;
+use http::{Request, header};
+use items::Items;
+use kube::client::Body;
+use lines::Lines;
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::value::RawValue;
+use tokio::time::Instant;
+
+use crate::{
+    backoff::Backoff,
+    client::Failure,
+    json::decode,
+    metrics::Metrics,
+    response::{LARGEST, read, refusal},
+};
+
+const PAGE: usize = 500;
+/// Two million objects, where the largest clusters have 150,000 pods: a list that goes on after so many has no end.
+const MOST_PAGES: usize = 4000;
+/// From the request to the whole page.
+const PAGE_DEADLINE: Duration = Duration::from_mins(1);
+const ANSWER_DEADLINE: Duration = Duration::from_secs(15);
+/// The server ends a watch after so long; drawn between these.
+const WATCH_SECONDS: std::ops::Range<u64> = 300..600;
+const RETRY_FIRST: Duration = Duration::from_millis(500);
+const RETRY_MOST: Duration = Duration::from_secs(30);
+
+/// What is followed.
+#[derive(Clone, Debug)]
+pub struct Target {
+    /// `/api/v1/pods`
+    pub path: String,
+    /// `labelSelector=…`, without what this module adds; empty for all. Escaped.
+    pub selector: String,
+}
+
+/// One step of what is followed. After `Restart` and the `Listed` that follow it, `Synced` says that these are all.
+#[derive(Debug)]
+pub enum Event<T> {
+    Restart,
+    Listed(T),
+    Synced,
+    Changed(T),
+    Deleted(T),
+}
+
+/// Takes the events, in order. It may wait: the stream waits with it.
+pub trait Sink<T>: Send {
+    /// Whether a watch goes on where the last one ended. If not, each begins with a list.
+    const RESUMES: bool = true;
+    /// Whether a watch that failed, or ended before its timeout, is followed by a list. The server's etcd may have been
+    /// restored meanwhile, and kube-apiserver accepts a watch from a revision in the future and then stays silent.
+    const RELISTS_AFTER_INTERRUPTION: bool = false;
+
+    fn take(&mut self, event: Event<T>) -> impl Future<Output = ()> + Send;
+    /// The other side does not answer, or refuses. Called once per try.
+    fn trouble(&mut self, failure: &Failure);
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ListMeta {
+    #[serde(default)]
+    resource_version: String,
+    #[serde(default, rename = "continue")]
+    more: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Envelope {
+    metadata: ListMeta,
+}
+
+#[derive(Deserialize)]
+struct Line<'a> {
+    r#type: &'a str,
+    #[serde(borrow)]
+    object: &'a RawValue,
+}
+
+/// Follows for ever. Ends only with the task.
+pub async fn follow<T: DeserializeOwned + Send>(
+    client: kube::Client,
+    target: Target,
+    metrics: Metrics,
+    mut sink: impl Sink<T>,
+) {
+    let mut follower = Follower {
+        client,
+        target,
+        version: None,
+    };
+    let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MOST);
+    loop {
+        let started = Instant::now();
+        match follower.run(&mut sink).await {
+            // A watch that ended in its time is opened again at once.
+            Ok(()) if started.elapsed() > RETRY_FIRST => backoff.reset(),
+            Ok(()) => tokio::time::sleep(backoff.wait()).await,
+            Err(failure) => {
+                if failure.code() == Some(410) {
+                    follower.version = None;
+                }
+                sink.trouble(&failure);
+                // One that held for a while counts as having worked.
+                if started.elapsed() > RETRY_MOST {
+                    backoff.reset();
+                }
+                let wait = backoff.wait();
+                tracing::debug!(path = follower.target.path, error = %failure, retry_in = ?wait, "watch ended");
+                tokio::time::sleep(wait).await;
+            }
+        }
+        metrics.watches_reopened.inc();
+    }
+}
+
+struct Follower {
+    client: kube::Client,
+    target: Target,
+    /// Where to go on; `None`: list first.
+    version: Option<String>,
+}
+
+impl Follower {
+    /// Lists if need be, then watches until the watch ends.
+    async fn run<T: DeserializeOwned + Send, S: Sink<T>>(
+        &mut self,
+        sink: &mut S,
+    ) -> Result<(), Failure> {
+        let version = if S::RESUMES
+            && let Some(version) = &self.version
+        {
+            version.clone()
+        } else {
+            let version = self.list(sink).await?;
+            self.version = Some(version.clone());
+            version
+        };
+        let seconds = rand::random_range(WATCH_SECONDS);
+        let started = Instant::now();
+        let watched = self.watch(&version, seconds, sink).await;
+        let timed_out = watched.is_ok() && started.elapsed().as_secs().abs_diff(seconds) <= 5;
+        if S::RELISTS_AFTER_INTERRUPTION && !timed_out {
+            self.version = None;
+        }
+        watched
+    }
+
+    fn uri(&self, query: &str) -> String {
+        let Target { path, selector } = &self.target;
+        if selector.is_empty() {
+            format!("{path}?{query}")
+        } else {
+            format!("{path}?{selector}&{query}")
+        }
+    }
+
+    async fn open(&self, uri: String) -> Result<http::Response<Body>, Failure> {
+        let request = Request::get(uri)
+            .header(header::ACCEPT, "application/json")
+            .body(Body::empty())
+            .map_err(|error| Failure::Garbled(error.to_string()))?;
+        let answer = tokio::time::timeout(ANSWER_DEADLINE, self.client.send(request))
+            .await
+            .map_err(|_| Failure::Late(ANSWER_DEADLINE))??;
+        if answer.status().is_success() {
+            return Ok(answer);
+        }
+        let code = answer.status();
+        let text = tokio::time::timeout(ANSWER_DEADLINE, read(answer))
+            .await
+            .map_err(|_| Failure::Late(ANSWER_DEADLINE))??;
+        Err(refusal(code, &text, "Unknown"))
+    }
+
+    /// All pages. Returns the version of the list.
+    async fn list<T: DeserializeOwned + Send>(
+        &self,
+        sink: &mut impl Sink<T>,
+    ) -> Result<String, Failure> {
+        sink.take(Event::Restart).await;
+        let mut more = None::<String>;
+        for _ in 0..MOST_PAGES {
+            let query = match &more {
+                Some(more) => format!("limit={PAGE}&continue={}", escape(more)),
+                None => format!("limit={PAGE}"),
+            };
+            let answer = self.open(self.uri(&query)).await?;
+            let page = self.page(answer.into_body(), sink);
+            let meta = tokio::time::timeout(PAGE_DEADLINE, page)
+                .await
+                .map_err(|_| Failure::Late(PAGE_DEADLINE))??;
+            more = meta.more.filter(|more| !more.is_empty());
+            if more.is_none() {
+                sink.take(Event::Synced).await;
+                return Ok(meta.resource_version);
+            }
+        }
+        Err(Failure::Garbled(format!(
+            "a list of more than {MOST_PAGES} pages"
+        )))
+    }
+
+    async fn page<T: DeserializeOwned + Send>(
+        &self,
+        body: Body,
+        sink: &mut impl Sink<T>,
+    ) -> Result<ListMeta, Failure> {
+        let mut items = Items::new(LARGEST);
+        let mut body = http_body_util::BodyDataStream::new(body);
+        while let Some(bytes) = body.next().await {
+            items.push(&bytes?).map_err(Failure::Garbled)?;
+            while let Some(item) = items.next() {
+                sink.take(Event::Listed(decode(item)?)).await;
+            }
+        }
+        let envelope: Envelope = decode(items.envelope())?;
+        Ok(envelope.metadata)
+    }
+
+    async fn watch<T: DeserializeOwned + Send>(
+        &mut self,
+        version: &str,
+        seconds: u64,
+        sink: &mut impl Sink<T>,
+    ) -> Result<(), Failure> {
+        let answer = self
+            .open(self.uri(&format!(
+                "watch=true&allowWatchBookmarks=true&resourceVersion={version}&timeoutSeconds={seconds}"
+            )))
+            .await?;
+        let mut lines = Lines::new(LARGEST);
+        let mut body = http_body_util::BodyDataStream::new(answer.into_body());
+        // The server ends the watch; should it forget, we do.
+        let end = Instant::now() + Duration::from_secs(seconds + 30);
+        while let Some(bytes) = match tokio::time::timeout_at(end, body.next()).await {
+            Ok(bytes) => bytes,
+            Err(_) => return Ok(()),
+        } {
+            lines.push(&bytes?).map_err(Failure::Garbled)?;
+            while let Some(line) = lines.next() {
+                self.line(line, sink).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn line<T: DeserializeOwned + Send>(
+        &mut self,
+        line: &[u8],
+        sink: &mut impl Sink<T>,
+    ) -> Result<(), Failure> {
+        // This only finds the object, which stays text until it is decoded.
+        let Line { r#type, object } =
+            serde_json::from_slice(line).map_err(|error| Failure::Garbled(error.to_string()))?;
+        let event = match r#type {
+            "ADDED" | "MODIFIED" => Event::Changed(decode(object.get().as_bytes())?),
+            "DELETED" => Event::Deleted(decode(object.get().as_bytes())?),
+            "ERROR" => {
+                let status: kube::core::Status = decode(object.get().as_bytes())?;
+                return Err(Failure::Refused(Box::new(status)));
+            }
+            // A bookmark moves on only the version.
+            _ => {
+                self.note(object)?;
+                return Ok(());
+            }
+        };
+        sink.take(event).await;
+        self.note(object)
+    }
+
+    /// The next watch begins after this object.
+    fn note(&mut self, object: &RawValue) -> Result<(), Failure> {
+        let envelope: Envelope = decode(object.get().as_bytes())?;
+        if !envelope.metadata.resource_version.is_empty() {
+            self.version = Some(envelope.metadata.resource_version);
+        }
+        Ok(())
+    }
+}
+
+/// For a value in a query.
+pub fn escape(text: &str) -> String {
+    text.bytes()
+        .map(|byte| {
+            if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+                char::from(byte).to_string()
+            } else {
+                format!("%{byte:02X}")
+            }
+        })
+        .collect()
+}

@@ -1,0 +1,377 @@
+//! Acting as somebody else: the `Impersonate-*` headers, and who may use them.
+//!
+//! Two ways give the right. The constrained one (KEP-5284) wants `impersonate:user-info`, or `impersonate:serviceaccount`,
+//! on each part of the identity and `impersonate-on:<mode>:<verb>` on what is asked for; nodes have modes of their own
+//! that are not offered. The older one wants the verb `impersonate` on each part and allows all that the other may. When
+//! neither does, the refusal is that of the constrained one.
+
+use http::{HeaderMap, StatusCode};
+
+use super::{ANONYMOUS, AUTHENTICATED, Attributes, UNAUTHENTICATED, UserInfo};
+use crate::{request::path, status::Failure};
+
+const USER: &str = "impersonate-user";
+const GROUP: &str = "impersonate-group";
+const UID: &str = "impersonate-uid";
+const EXTRA: &str = "impersonate-extra-";
+const SERVICE_ACCOUNT: &str = "system:serviceaccount:";
+const AUTHENTICATION: &str = "authentication.k8s.io";
+
+/// Who the headers say the request is to be made as, or nothing when there are none.
+pub fn wanted(headers: &HeaderMap) -> Result<Option<UserInfo>, Failure> {
+    let mut user = UserInfo::default();
+    let mut found = false;
+    for (name, value) in headers {
+        let name = name.as_str();
+        if !name.starts_with("impersonate-") {
+            continue;
+        }
+        let value = value
+            .to_str()
+            .map_err(|_| Failure::bad_request(format!("the header {name} is no plain text")))?
+            .to_owned();
+        found = true;
+        match name {
+            USER => user.name = value,
+            GROUP => user.groups.push(value),
+            UID => user.uid = value,
+            _ => {
+                let key = name
+                    .strip_prefix(EXTRA)
+                    .and_then(path::decode)
+                    .ok_or_else(|| {
+                        Failure::bad_request(format!("the header {name} is not known"))
+                    })?;
+                user.extra.entry(key).or_default().push(value);
+            }
+        }
+    }
+    if !found {
+        return Ok(None);
+    }
+    if user.name.is_empty() {
+        return Err(Failure::bad_request(format!(
+            "requested {} without impersonating a user name",
+            shown(&user)
+        )));
+    }
+    Ok(Some(user))
+}
+
+/// A user as the reference server prints one.
+fn shown(user: &UserInfo) -> String {
+    let texts = |texts: &[String]| {
+        let texts = texts.iter().map(|text| format!("{text:?}"));
+        format!("[]string{{{}}}", texts.collect::<Vec<_>>().join(", "))
+    };
+    let groups = if user.groups.is_empty() {
+        "[]string(nil)".into()
+    } else {
+        texts(&user.groups)
+    };
+    let extra = if user.extra.is_empty() {
+        "map[string][]string(nil)".into()
+    } else {
+        let extra = user.extra.iter();
+        let extra = extra.map(|(key, values)| format!("{key:?}:{}", texts(values)));
+        format!(
+            "map[string][]string{{{}}}",
+            extra.collect::<Vec<_>>().join(", ")
+        )
+    };
+    format!(
+        "&user.DefaultInfo{{Name:\"\", UID:{:?}, Groups:{groups}, Extra:{extra}}}",
+        user.uid
+    )
+}
+
+/// Namespace and name of a service account's user name.
+fn service_account(user: &str) -> Option<(&str, &str)> {
+    user.strip_prefix(SERVICE_ACCOUNT)?.split_once(':')
+}
+
+/// The questions whose answers all have to be yes before somebody may act as `wanted`, in one of the two ways.
+fn parts(wanted: &UserInfo, verb: &str, constrained: bool) -> Vec<Attributes> {
+    let on =
+        |group: &str, resource: &str, subresource: &str, namespace: &str, name: &str| Attributes {
+            verb: verb.into(),
+            group: group.into(),
+            version: if group.is_empty() {
+                String::new()
+            } else {
+                "v1".into()
+            },
+            resource: resource.into(),
+            subresource: subresource.into(),
+            namespace: namespace.into(),
+            name: name.into(),
+            ..Attributes::default()
+        };
+    let identity = if constrained { AUTHENTICATION } else { "" };
+    let mut parts = vec![match service_account(&wanted.name) {
+        Some((namespace, name)) => on(identity, "serviceaccounts", "", namespace, name),
+        None => on(identity, "users", "", "", &wanted.name),
+    }];
+    parts.extend(
+        wanted
+            .groups
+            .iter()
+            .map(|group| on(identity, "groups", "", "", group)),
+    );
+    for (key, values) in &wanted.extra {
+        parts.extend(
+            values
+                .iter()
+                .map(|value| on(AUTHENTICATION, "userextras", key, "", value)),
+        );
+    }
+    if !wanted.uid.is_empty() {
+        parts.push(on(AUTHENTICATION, "uids", "", "", &wanted.uid));
+    }
+    parts
+}
+
+/// Whether a user may make `request` as `wanted`; `may` judges a question about that user.
+pub fn check(
+    wanted: &UserInfo,
+    request: &Attributes,
+    may: &dyn Fn(&Attributes) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let constrained = constrained(wanted, request, may);
+    if constrained.is_ok()
+        || parts(wanted, "impersonate", false)
+            .iter()
+            .all(|part| may(part).is_ok())
+    {
+        return Ok(());
+    }
+    constrained
+}
+
+fn constrained(
+    wanted: &UserInfo,
+    request: &Attributes,
+    may: &dyn Fn(&Attributes) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let mode = if service_account(&wanted.name).is_some() {
+        "serviceaccount"
+    } else if wanted.name.starts_with("system:node:") {
+        return Err(Failure::new(
+            StatusCode::FORBIDDEN,
+            "Forbidden",
+            "nodes can be impersonated with the verb \"impersonate\" only",
+        ));
+    } else {
+        "user-info"
+    };
+    may(&Attributes {
+        verb: format!("impersonate-on:{mode}:{}", request.verb),
+        ..request.clone()
+    })?;
+    parts(wanted, &format!("impersonate:{mode}"), true)
+        .iter()
+        .try_for_each(may)
+}
+
+/// The identity with the groups that everybody of its kind is in.
+pub fn complete(mut user: UserInfo) -> UserInfo {
+    if let Some((namespace, _)) = service_account(&user.name)
+        && user.groups.is_empty()
+    {
+        let here = format!("system:serviceaccounts:{namespace}");
+        user.groups = vec!["system:serviceaccounts".into(), here];
+    }
+    let group = if user.name == ANONYMOUS {
+        UNAUTHENTICATED
+    } else {
+        AUTHENTICATED
+    };
+    if !user.is_in(AUTHENTICATED) && !user.is_in(UNAUTHENTICATED) {
+        user.groups.push(group.into());
+    }
+    user
+}
+
+#[cfg(test)]
+mod tests {
+    use http::{HeaderName, HeaderValue};
+
+    use super::*;
+
+    type Want = Result<(), &'static str>;
+
+    fn headers(pairs: &[(&'static str, &'static str)]) -> HeaderMap {
+        let pairs = pairs.iter().map(|(name, value)| {
+            (
+                HeaderName::from_static(name),
+                HeaderValue::from_static(value),
+            )
+        });
+        let mut headers = HeaderMap::new();
+        for (name, value) in pairs {
+            headers.append(name, value);
+        }
+        headers
+    }
+
+    #[test]
+    fn headers_name_an_identity() {
+        assert_eq!(wanted(&headers(&[("accept", "*/*")])), Ok(None));
+        let all = headers(&[
+            (USER, "alice"),
+            (GROUP, "devs"),
+            (GROUP, "ops"),
+            (UID, "7"),
+            ("impersonate-extra-example.com%2fscope", "a"),
+            ("impersonate-extra-example.com%2fscope", "b"),
+        ]);
+        let scopes = vec!["a".to_owned(), "b".to_owned()];
+        assert_eq!(
+            wanted(&all),
+            Ok(Some(UserInfo {
+                name: "alice".into(),
+                uid: "7".into(),
+                groups: vec!["devs".into(), "ops".into()],
+                extra: [("example.com/scope".to_owned(), scopes)].into(),
+            }))
+        );
+        for refused in [
+            headers(&[(GROUP, "devs")]),
+            headers(&[(USER, "alice"), ("impersonate-colour", "red")]),
+            headers(&[(USER, "alice"), ("impersonate-extra-%2", "x")]),
+        ] {
+            assert_eq!(
+                wanted(&refused).unwrap_err().code,
+                StatusCode::BAD_REQUEST,
+                "{refused:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn everybody_is_in_the_groups_of_their_kind() {
+        let table: [(&str, &[&str], &[&str]); 5] = [
+            ("alice", &[], &[AUTHENTICATED]),
+            ("alice", &["devs"], &["devs", AUTHENTICATED]),
+            (ANONYMOUS, &[], &[UNAUTHENTICATED]),
+            (
+                "system:serviceaccount:ns:a",
+                &[],
+                &[
+                    "system:serviceaccounts",
+                    "system:serviceaccounts:ns",
+                    AUTHENTICATED,
+                ],
+            ),
+            ("system:serviceaccount:ns:a", &["g"], &["g", AUTHENTICATED]),
+        ];
+        for (name, groups, want) in table {
+            let groups = groups.iter().map(|&group| group.to_owned()).collect();
+            let user = complete(UserInfo {
+                name: name.into(),
+                groups,
+                ..UserInfo::default()
+            });
+            assert_eq!(user.groups, want, "{name}");
+        }
+    }
+
+    #[test]
+    fn both_ways_give_the_right_and_every_part_is_asked() {
+        let request = Attributes {
+            verb: "get".into(),
+            resource: "pods".into(),
+            namespace: "ns".into(),
+            name: "p".into(),
+            ..Attributes::default()
+        };
+        let alice = UserInfo {
+            name: "alice".into(),
+            groups: vec!["devs".into()],
+            ..UserInfo::default()
+        };
+        let account = UserInfo {
+            name: "system:serviceaccount:ns:a".into(),
+            ..UserInfo::default()
+        };
+        let node = UserInfo {
+            name: "system:node:n".into(),
+            ..UserInfo::default()
+        };
+        let table: [(&str, &UserInfo, &[&str], Want); 8] = [
+            (
+                "nothing",
+                &alice,
+                &[],
+                Err("impersonate-on:user-info:get pods/p"),
+            ),
+            (
+                "the older way",
+                &alice,
+                &["impersonate users/alice", "impersonate groups/devs"],
+                Ok(()),
+            ),
+            (
+                "not the group",
+                &alice,
+                &["impersonate users/alice"],
+                Err("impersonate-on:user-info:get pods/p"),
+            ),
+            (
+                "the constrained way",
+                &alice,
+                &[
+                    "impersonate-on:user-info:get pods/p",
+                    "impersonate:user-info users.authentication.k8s.io/alice",
+                    "impersonate:user-info groups.authentication.k8s.io/devs",
+                ],
+                Ok(()),
+            ),
+            (
+                "not who",
+                &alice,
+                &["impersonate-on:user-info:get pods/p"],
+                Err("impersonate:user-info users.authentication.k8s.io/alice"),
+            ),
+            (
+                "an account",
+                &account,
+                &["impersonate serviceaccounts/a"],
+                Ok(()),
+            ),
+            (
+                "an account, constrained",
+                &account,
+                &[
+                    "impersonate-on:serviceaccount:get pods/p",
+                    "impersonate:serviceaccount serviceaccounts.authentication.k8s.io/a",
+                ],
+                Ok(()),
+            ),
+            (
+                "a node, constrained",
+                &node,
+                &[
+                    "impersonate-on:user-info:get pods/p",
+                    "impersonate:user-info users.authentication.k8s.io/system:node:n",
+                ],
+                Err("nodes can be impersonated with the verb \"impersonate\" only"),
+            ),
+        ];
+        for (name, wanted, given, want) in table {
+            let may = |part: &Attributes| {
+                let dot = if part.group.is_empty() { "" } else { "." };
+                let asked = format!(
+                    "{} {}{dot}{}/{}",
+                    part.verb, part.resource, part.group, part.name
+                );
+                if given.contains(&asked.as_str()) {
+                    return Ok(());
+                }
+                Err(Failure::bad_request(asked))
+            };
+            let found = check(wanted, &request, &may).map_err(|failure| failure.message);
+            assert_eq!(found, want.map_err(str::to_owned), "{name}");
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! Reviews of what somebody may.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use futures::future::BoxFuture;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use super::{AUTHORIZATION, invalid, rules};
+use crate::{
+    auth::{Attributes, Authorizer, UserInfo, chain},
+    kind::{RequestContext, Review},
+    status::Failure,
+};
+
+/// Whose access is reviewed.
+pub(super) enum About {
+    /// The one who asks.
+    Asker,
+    /// The one whom the spec names.
+    Named,
+    /// The same, in the namespace of the request only.
+    NamedHere,
+}
+
+pub(super) struct AccessReview {
+    pub about: About,
+    pub chain: Arc<[Arc<dyn Authorizer>]>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct Spec {
+    resource_attributes: Option<ResourceAttributes>,
+    non_resource_attributes: Option<PathAttributes>,
+    user: Option<String>,
+    groups: Option<Vec<String>>,
+    uid: Option<String>,
+    extra: Option<BTreeMap<String, Vec<String>>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct ResourceAttributes {
+    namespace: String,
+    verb: String,
+    group: String,
+    version: String,
+    resource: String,
+    subresource: String,
+    name: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct PathAttributes {
+    path: String,
+    verb: String,
+}
+
+impl AccessReview {
+    fn answer(&self, ctx: &RequestContext, mut body: Value) -> Result<Value, Failure> {
+        let spec: Spec = match body.get("spec") {
+            None | Some(Value::Null) => Spec::default(),
+            Some(spec) => Spec::deserialize(spec)
+                .map_err(|error| Failure::bad_request(format!("spec: {error}")))?,
+        };
+        if let (About::NamedHere, Some(namespace)) = (&self.about, &ctx.namespace)
+            && let Some(named) = body["metadata"]["namespace"].as_str()
+            && !named.is_empty()
+            && named != namespace.as_str()
+        {
+            return Err(Failure::bad_request(
+                "the namespace of the provided object does not match the namespace sent on the request",
+            ));
+        }
+        let wrong = rules::question(&self.about, &body, ctx.namespace.as_deref());
+        if !wrong.is_empty() {
+            return Err(invalid(AUTHORIZATION, &wrong));
+        }
+        let (user, attributes) = (self.user(ctx, &spec), attributes(&spec));
+        if let (About::NamedHere, Some(namespace)) = (&self.about, &ctx.namespace) {
+            body["metadata"]["namespace"] = namespace.as_str().into();
+        }
+        let verdict = chain::review(&self.chain, &user, &attributes);
+        let mut status = Map::new();
+        status.insert("allowed".into(), verdict.allowed.into());
+        if verdict.denied {
+            status.insert("denied".into(), true.into());
+        }
+        if !verdict.reason.is_empty() {
+            status.insert("reason".into(), verdict.reason.into());
+        }
+        body["status"] = status.into();
+        Ok(body)
+    }
+
+    fn user(&self, ctx: &RequestContext, spec: &Spec) -> UserInfo {
+        if matches!(self.about, About::Asker) {
+            return (*ctx.user).clone();
+        }
+        UserInfo {
+            name: spec.user.clone().unwrap_or_default(),
+            uid: spec.uid.clone().unwrap_or_default(),
+            groups: spec.groups.clone().unwrap_or_default(),
+            extra: spec.extra.clone().unwrap_or_default(),
+        }
+    }
+}
+
+fn attributes(spec: &Spec) -> Attributes {
+    if let Some(resource) = &spec.resource_attributes {
+        return Attributes {
+            verb: resource.verb.clone(),
+            group: resource.group.clone(),
+            version: resource.version.clone(),
+            resource: resource.resource.clone(),
+            subresource: resource.subresource.clone(),
+            namespace: resource.namespace.clone(),
+            name: resource.name.clone(),
+            ..Attributes::default()
+        };
+    }
+    let path = spec.non_resource_attributes.as_ref();
+    Attributes {
+        verb: path.map(|path| path.verb.clone()).unwrap_or_default(),
+        path: path.map(|path| path.path.clone()).unwrap_or_default(),
+        ..Attributes::default()
+    }
+}
+
+impl Review for AccessReview {
+    fn review(&self, ctx: RequestContext, body: Value) -> BoxFuture<'_, Result<Value, Failure>> {
+        Box::pin(std::future::ready(self.answer(&ctx, body)))
+    }
+}
+
+/// SelfSubjectRulesReview.
+pub(super) struct RulesReview(pub Arc<[Arc<dyn Authorizer>]>);
+
+impl RulesReview {
+    fn answer(&self, ctx: &RequestContext, mut body: Value) -> Result<Value, Failure> {
+        let namespace = body
+            .pointer("/spec/namespace")
+            .and_then(Value::as_str)
+            .filter(|namespace| !namespace.is_empty())
+            .ok_or_else(|| Failure::bad_request("no namespace on request"))?;
+        let (mut resource_rules, mut path_rules, mut incomplete) =
+            (Vec::new(), Vec::new(), Vec::new());
+        for authorizer in self.0.iter() {
+            let rules = authorizer.rules(&ctx.user, namespace);
+            incomplete.extend(rules.incomplete);
+            for rule in rules.rules {
+                if rule.non_resource_urls.is_empty() {
+                    resource_rules.push(json!(rule));
+                } else {
+                    path_rules.push(
+                        json!({"verbs": rule.verbs, "nonResourceURLs": rule.non_resource_urls}),
+                    );
+                }
+            }
+        }
+        // The reference server gives the answer alone.
+        body["metadata"] = json!({});
+        body["spec"] = json!({});
+        body["status"] = json!({
+            "resourceRules": resource_rules,
+            "nonResourceRules": path_rules,
+            "incomplete": !incomplete.is_empty(),
+        });
+        if !incomplete.is_empty() {
+            body["status"]["evaluationError"] = incomplete.join("; ").into();
+        }
+        Ok(body)
+    }
+}
+
+impl Review for RulesReview {
+    fn review(&self, ctx: RequestContext, body: Value) -> BoxFuture<'_, Result<Value, Failure>> {
+        Box::pin(std::future::ready(self.answer(&ctx, body)))
+    }
+}

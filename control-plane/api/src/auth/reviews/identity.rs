@@ -1,0 +1,85 @@
+//! Reviews of who somebody is.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use serde_json::{Value, json};
+
+use super::user_info;
+use crate::{
+    auth::{Authenticator, Credentials, chain, serviceaccount::ISSUER},
+    clock,
+    kind::{RequestContext, Review},
+    status::Failure,
+};
+
+/// SelfSubjectReview: `kubectl auth whoami`.
+pub(super) struct SelfReview;
+
+impl Review for SelfReview {
+    fn review(
+        &self,
+        ctx: RequestContext,
+        mut body: Value,
+    ) -> BoxFuture<'_, Result<Value, Failure>> {
+        body["metadata"]["creationTimestamp"] = clock::seconds(ctx.now).into();
+        body["status"] = json!({"userInfo": user_info(&ctx.user)});
+        Box::pin(std::future::ready(Ok(body)))
+    }
+}
+
+/// TokenReview: whose a bearer token is.
+pub(super) struct TokenReview(pub Arc<[Arc<dyn Authenticator>]>);
+
+impl TokenReview {
+    /// Whose a token is, and for which of the audiences that were asked for.
+    fn status(&self, token: &str, asked: &Value) -> Value {
+        let refused = json!({"user": {}, "error": "invalid bearer token"});
+        let asked = asked.as_array().into_iter().flatten();
+        let mut wanted: Vec<_> = asked
+            .filter_map(|audience| audience.as_str().map(str::to_owned))
+            .collect();
+        let is_for = self.0.iter().find_map(|link| link.audiences(token));
+        let is_for = is_for.unwrap_or_else(|| vec![ISSUER.to_owned()]);
+        if wanted.is_empty() {
+            wanted.push(ISSUER.to_owned());
+        }
+        wanted.retain(|audience| is_for.contains(audience));
+        if wanted.is_empty() {
+            return refused;
+        }
+        let credentials = Credentials {
+            certificate: None,
+            bearer: Some(token),
+            audiences: &wanted,
+        };
+        match chain::authenticate(&self.0, &credentials) {
+            Ok(user) => {
+                json!({"authenticated": true, "user": user_info(&user), "audiences": wanted})
+            }
+            Err(_) => refused,
+        }
+    }
+}
+
+impl Review for TokenReview {
+    fn review(
+        &self,
+        _ctx: RequestContext,
+        mut body: Value,
+    ) -> BoxFuture<'_, Result<Value, Failure>> {
+        let token = body
+            .pointer("/spec/token")
+            .and_then(Value::as_str)
+            .unwrap_or_default();
+        let answer = if token.is_empty() {
+            Err(Failure::bad_request(
+                "token is required for TokenReview in authentication",
+            ))
+        } else {
+            body["status"] = self.status(token, &body["spec"]["audiences"]);
+            Ok(body)
+        };
+        Box::pin(std::future::ready(answer))
+    }
+}

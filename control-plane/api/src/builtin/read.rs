@@ -1,0 +1,279 @@
+//! What decoding makes of a value.
+
+use evenkeel_shared::quantity::Quantity;
+use serde::Deserialize as _;
+use serde_json::{Map, Value};
+
+use super::{Mismatch, time};
+use crate::protobuf::table::{Count, Field, Form, MessageId, Table};
+
+/// How many unknown fields are named.
+const NAMED: usize = 512;
+/// Among how many mismatches the first one is looked for.
+const COMPARED: usize = 32;
+
+/// Reads an object as the typed one that it stands for, `metadata` of the object itself aside: what is unknown is
+/// dropped, and the paths of it come back in order; so is what is null or, where that is not told from absent, zero.
+pub(crate) fn read(message: MessageId, object: &mut Value) -> Result<Vec<String>, Mismatch> {
+    let mut reader = Reader::default();
+    if let Some(fields) = object.as_object_mut() {
+        reader.fields(message, fields, true);
+    }
+    let mut mismatches = reader.mismatches.into_iter();
+    match mismatches.next() {
+        Some(mismatch) => Err(Mismatch {
+            others: mismatches.collect(),
+            ..mismatch
+        }),
+        None => Ok(reader.unknown),
+    }
+}
+
+#[derive(Default)]
+struct Reader {
+    /// What the decoder calls the fields that lead to what is being read.
+    names: Vec<&'static str>,
+    /// Their paths grow at the front on the way back: nearly always there are none.
+    unknown: Vec<String>,
+    mismatches: Vec<Mismatch>,
+}
+
+impl Reader {
+    /// Reads what is one step below, and puts the step before the paths of what is found there.
+    fn below<T>(&mut self, step: impl Fn() -> String, read: impl FnOnce(&mut Self) -> T) -> T {
+        let (unknown, mismatches) = (self.unknown.len(), self.mismatches.len());
+        let outcome = read(self);
+        let mismatches = self.mismatches[mismatches..]
+            .iter_mut()
+            .map(|one| &mut one.path);
+        for path in self.unknown[unknown..].iter_mut().chain(mismatches) {
+            path.insert_str(0, &step());
+        }
+        outcome
+    }
+
+    fn fields(&mut self, message: MessageId, object: &mut Map<String, Value>, root: bool) {
+        // Whole objects within others, such as claims, name their version and kind too.
+        let named = |name| Table::get().named(message, name).is_some();
+        let is_object = || root || (named("metadata") && named("status"));
+        let dot = if root { "" } else { "." };
+        object.retain(|name, value| match name.as_str() {
+            "apiVersion" | "kind" if is_object() => true,
+            "metadata" if root => true,
+            name => self.below(
+                || format!("{dot}{name}"),
+                |reader| reader.named(message, name, value),
+            ),
+        });
+    }
+
+    /// Reads what an object has under a name; whether it stays.
+    fn named(&mut self, message: MessageId, name: &str, value: &mut Value) -> bool {
+        let Some((field, of)) = Table::get().placed(message, name) else {
+            if self.unknown.len() < NAMED {
+                self.unknown.push(String::new());
+            }
+            return false;
+        };
+        let above = self.names.len();
+        // Structs that are embedded have names for the decoder.
+        if of != message {
+            self.names.push(Table::get().short_name(of));
+        }
+        self.names.extend(field.name);
+        let stays = self.field(message, field, value);
+        self.names.truncate(above);
+        stays
+    }
+
+    /// Reads a field's value; whether it stays.
+    fn field(&mut self, within: MessageId, field: &Field, value: &mut Value) -> bool {
+        if value.is_null() {
+            return false;
+        }
+        match (field.count, &mut *value) {
+            (Count::List | Count::KeptList, Value::Array(items)) => {
+                for (index, item) in items.iter_mut().enumerate() {
+                    self.below(
+                        || format!("[{index}]"),
+                        |reader| reader.one(within, field, item, false),
+                    );
+                }
+                field.count == Count::KeptList || !items.is_empty()
+            }
+            (Count::Map | Count::KeptMap, Value::Object(entries)) => {
+                for (key, item) in entries.iter_mut() {
+                    self.below(
+                        || format!(".{key}"),
+                        |reader| reader.one(within, field, item, false),
+                    );
+                }
+                field.count == Count::KeptMap || !entries.is_empty()
+            }
+            (Count::List | Count::KeptList | Count::Map | Count::KeptMap, other) => {
+                self.wrong(other, within, field, true);
+                true
+            }
+            (Count::Optional | Count::Nullable, value) => {
+                self.one(within, field, value, true);
+                true
+            }
+            (Count::One | Count::Kept | Count::Written, value) => {
+                self.one(within, field, value, true);
+                field.count != Count::One || !is_zero(value)
+            }
+        }
+    }
+
+    /// Reads one value of a field's form.
+    fn one(&mut self, within: MessageId, field: &Field, value: &mut Value, whole: bool) {
+        if value.is_null() {
+            *value = zero(field.form);
+        }
+        let fault = match (field.form, &mut *value) {
+            (Form::Message(of), Value::Object(fields)) => {
+                self.fields(of, fields, false);
+                None
+            }
+            (Form::Text | Form::IntOrText, Value::String(_))
+            | (Form::Boolean, Value::Bool(_))
+            | (Form::Time | Form::MicroTime, Value::Null)
+            | (Form::Json, _) => None,
+            (Form::Integer | Form::IntOrText, Value::Number(number)) if fits(number, false) => None,
+            (Form::Long, Value::Number(number)) if fits(number, true) => None,
+            (Form::Texts, Value::Array(items)) if items.iter().all(Value::is_string) => None,
+            (Form::IntOrText, other) => Some(format!(
+                "json: cannot unmarshal {} into Go value of type int32",
+                match &*other {
+                    Value::Number(number) => format!("number {number}"),
+                    other => crate::object::typed::type_name(other),
+                }
+            )),
+            (Form::Bytes, Value::String(text)) => {
+                if let Some(json) = bytes_fault(text) {
+                    self.note(Mismatch {
+                        converted: format!("error decoding from json: {json}"),
+                        ends: false,
+                        ..Mismatch::of_type(json)
+                    });
+                }
+                None
+            }
+            (Form::Time | Form::MicroTime, Value::String(text)) => {
+                match time::canonical(text, field.form == Form::MicroTime) {
+                    Ok(moment) => {
+                        *text = moment;
+                        None
+                    }
+                    Err(why) => Some(why),
+                }
+            }
+            (Form::Time | Form::MicroTime, other) => Some(format!(
+                "json: cannot unmarshal {} into Go value of type string",
+                crate::object::typed::type_name(other)
+            )),
+            (Form::Quantity, other) => match Quantity::deserialize(&*other) {
+                Ok(quantity) => {
+                    *other = quantity.to_string().into();
+                    None
+                }
+                Err(_) => Some(quantity_fault(other)),
+            },
+            (_, other) => {
+                self.wrong(other, within, field, whole);
+                None
+            }
+        };
+        if let Some(why) = fault {
+            self.note(Mismatch::of_type(why));
+        }
+    }
+
+    fn wrong(&mut self, found: &Value, within: MessageId, field: &Field, whole: bool) {
+        let within = Table::get().short_name(within);
+        let mismatch = Mismatch::of_field(found, within, &self.names.join("."), field, whole);
+        self.note(mismatch);
+    }
+
+    fn note(&mut self, mismatch: Mismatch) {
+        if self.mismatches.len() < COMPARED {
+            let path = String::new();
+            self.mismatches.push(Mismatch { path, ..mismatch });
+        }
+    }
+}
+
+fn fits(number: &serde_json::Number, long: bool) -> bool {
+    number
+        .as_i64()
+        .is_some_and(|number| long || i32::try_from(number).is_ok())
+}
+
+/// What Go says of text that is no base64: where the first byte is that cannot be.
+fn bytes_fault(text: &str) -> Option<String> {
+    let place = first_odd(text.as_bytes())?;
+    Some(format!("illegal base64 data at input byte {place}"))
+}
+
+fn first_odd(text: &[u8]) -> Option<usize> {
+    let is_line_end = |byte: u8| matches!(byte, b'\r' | b'\n');
+    let (mut at, mut in_quantum) = (0, 0);
+    while let Some(&byte) = text.get(at) {
+        at += 1;
+        match byte {
+            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'+' | b'/' => {
+                in_quantum = (in_quantum + 1) % 4;
+            }
+            byte if is_line_end(byte) => {}
+            b'=' if in_quantum >= 2 => {
+                let skip = |at: &mut usize| {
+                    while text.get(*at).is_some_and(|&byte| is_line_end(byte)) {
+                        *at += 1;
+                    }
+                };
+                if in_quantum == 2 {
+                    skip(&mut at);
+                    match text.get(at) {
+                        None => return Some(text.len()),
+                        Some(b'=') => at += 1,
+                        Some(_) => return Some(at - 1),
+                    }
+                }
+                skip(&mut at);
+                return (at < text.len()).then_some(at);
+            }
+            _ => return Some(at - 1),
+        }
+    }
+    (in_quantum > 0).then(|| at - in_quantum)
+}
+
+fn quantity_fault(value: &Value) -> String {
+    match value.as_str().map(str::parse::<Quantity>) {
+        Some(Err(error)) => error.to_string(),
+        _ => "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'".into(),
+    }
+}
+
+/// What null is in a list or map.
+fn zero(form: Form) -> Value {
+    match form {
+        Form::Text | Form::Bytes => "".into(),
+        Form::Boolean => false.into(),
+        Form::Integer | Form::Long | Form::Double | Form::IntOrText => 0.into(),
+        Form::Quantity => "0".into(),
+        Form::Message(_) => Map::new().into(),
+        Form::Time | Form::MicroTime | Form::Json | Form::Texts => Value::Null,
+    }
+}
+
+fn is_zero(value: &Value) -> bool {
+    match value {
+        Value::Null | Value::Bool(false) => true,
+        Value::Bool(true) => false,
+        Value::Number(number) => number.as_i64() == Some(0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => fields.is_empty(),
+    }
+}

@@ -1,0 +1,231 @@
+//! What the kinds of definitions do: everything by their schema.
+
+use std::sync::Arc;
+
+use evenkeel_shared::field::{FieldError, FieldErrorKind};
+use serde_json::Value;
+
+use crate::{
+    cel::run,
+    kind::{RequestContext, Strategy},
+    object::meta,
+    patch::golang::Plain,
+    status::Failure,
+    structural::{Props, check, default, embedded, lists, prune},
+};
+
+/// Where the objects of a kind keep their replicas, as JSON pointers.
+#[derive(Clone, Copy)]
+pub(super) struct Scale {
+    pub spec_replicas: &'static str,
+    pub status_replicas: &'static str,
+    pub label_selector: Option<&'static str>,
+}
+
+/// The strategy of one version.
+pub(super) struct Custom {
+    pub group: &'static str,
+    pub plural: &'static str,
+    pub props: Arc<Props>,
+    pub has_status: bool,
+    pub scale: Option<Scale>,
+    /// The definition is being deleted: nothing is created any more.
+    pub ending: bool,
+}
+
+/// Writes `1.0` as 1, as the reference server does.
+fn whole_numbers(value: &mut Value) {
+    match value {
+        Value::Number(number) if number.is_f64() => {
+            if let Some(whole) = check::whole(number) {
+                *number = whole.into();
+            }
+        }
+        Value::Array(items) => items.iter_mut().for_each(whole_numbers),
+        Value::Object(fields) => fields.values_mut().for_each(whole_numbers),
+        _ => {}
+    }
+}
+
+impl Strategy for Custom {
+    fn prune(&self, object: &mut Value) -> Vec<String> {
+        whole_numbers(object);
+        let mut unknown = prune::object(object, &self.props);
+        unknown.extend(embedded::prune(&self.props, object));
+        unknown
+    }
+
+    fn default(&self, object: &mut Value) {
+        default::object(object, &self.props);
+    }
+
+    fn default_applied(&self, object: &mut Value) {
+        default::absent(object, &self.props);
+    }
+
+    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), Failure> {
+        if self.ending {
+            return Err(Failure::forbidden(
+                self.group,
+                self.plural,
+                meta::name(object),
+                "create not allowed while custom resource definition is terminating",
+            ));
+        }
+        Ok(())
+    }
+
+    fn check(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
+        errors.extend(check::object(&self.props, new, old));
+        if let Some(scale) = self.scale {
+            scale.check(new, errors);
+        }
+        errors.extend(embedded::object(&self.props, new));
+        // What was wrong before may stay wrong.
+        if old.is_none_or(|old| lists::object(&self.props, old).is_empty()) {
+            errors.extend(lists::object(&self.props, new));
+        }
+        if !self.props.has_rules {
+            return;
+        }
+        // Rules are for objects that have the form that they count on.
+        if errors.iter().any(|error| blocks_rules(error.kind)) {
+            errors.push(FieldError::invalid(
+                "<nil>",
+                &Value::Null,
+                "some validation rules were not checked because the object was invalid; correct the existing errors to complete validation",
+            ));
+        } else {
+            errors.extend(run::object(&self.props, new, old));
+        }
+    }
+
+    /// The reference server checks a status by itself: its texts have no `status.` before the place.
+    fn check_part(&self, part: &str, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
+        self.check(new, Some(old), errors);
+        for error in errors.iter_mut().filter(|_| part == "status") {
+            if let Some(place) = error.path.strip_prefix("status.") {
+                let (whole, rest) = (
+                    format!("{} in body", error.path),
+                    format!("{place} in body"),
+                );
+                error.message = error.message.replace(&whole, &rest);
+            }
+        }
+    }
+
+    fn check_mistaken(&self, object: &Value) -> Vec<FieldError> {
+        let mut errors = Vec::new();
+        self.check(object, None, &mut errors);
+        errors
+    }
+
+    fn bumps_generation(&self, new: &Value, old: &Value) -> bool {
+        fn content(object: &Value, has_status: bool) -> impl Iterator<Item = (&String, &Value)> {
+            let fields = object.as_object().into_iter().flatten();
+            fields.filter(move |(name, _)| match name.as_str() {
+                "metadata" | "apiVersion" | "kind" => false,
+                "status" => !has_status,
+                _ => true,
+            })
+        }
+        !content(new, self.has_status).eq(content(old, self.has_status))
+    }
+}
+
+fn blocks_rules(kind: FieldErrorKind) -> bool {
+    matches!(
+        kind,
+        FieldErrorKind::NotSupported
+            | FieldErrorKind::Required
+            | FieldErrorKind::TooLong
+            | FieldErrorKind::TooMany
+            | FieldErrorKind::TypeInvalid
+    )
+}
+
+/// What is at a pointer; or what stands in its way, and what should stand there.
+fn reach<'v>(
+    object: &'v Value,
+    pointer: &str,
+) -> Result<Option<&'v Value>, (&'v Value, &'static str)> {
+    let mut place = object;
+    for field in pointer.split('/').skip(1) {
+        match place {
+            Value::Object(fields) => match fields.get(field) {
+                Some(value) => place = value,
+                None => return Ok(None),
+            },
+            other => return Err((other, "map[string]interface{}")),
+        }
+    }
+    Ok(Some(place))
+}
+
+fn accessor_error(path: &str, found: &Value, wanted: &str) -> String {
+    let type_ = match found {
+        Value::Null => "<nil>",
+        Value::Bool(_) => "bool",
+        Value::Number(number) if number.is_f64() => "float64",
+        Value::Number(_) => "int64",
+        Value::String(_) => "string",
+        Value::Array(_) => "[]interface {}",
+        Value::Object(_) => "map[string]interface {}",
+    };
+    format!(
+        "{path} accessor error: {} is of the type {type_}, expected {wanted}",
+        Plain(found)
+    )
+}
+
+impl Scale {
+    /// What the scale subresource could not show.
+    fn check(self, object: &Value, errors: &mut Vec<FieldError>) {
+        for pointer in [self.spec_replicas, self.status_replicas] {
+            let path = pointer.replace('/', ".");
+            let value = match reach(object, pointer) {
+                Ok(None) => continue,
+                Ok(Some(value)) => value,
+                Err((found, wanted)) => {
+                    errors.push(FieldError::invalid(
+                        path.clone(),
+                        &0.into(),
+                        &accessor_error(&path, found, wanted),
+                    ));
+                    continue;
+                }
+            };
+            match value.as_i64() {
+                None => errors.push(FieldError::invalid(
+                    path.clone(),
+                    &0.into(),
+                    &accessor_error(&path, value, "int64"),
+                )),
+                Some(replicas) if replicas < 0 => errors.push(FieldError::invalid(
+                    path,
+                    value,
+                    "should be a non-negative integer",
+                )),
+                Some(replicas) if replicas > i64::from(i32::MAX) => {
+                    errors.push(FieldError::invalid(
+                        path,
+                        value,
+                        &format!("should be less than or equal to {}", i32::MAX),
+                    ));
+                }
+                Some(_) => {}
+            }
+        }
+        if let Some(pointer) = self.label_selector
+            && let Some(selector) = object.pointer(pointer)
+            && !selector.is_string()
+            && !selector.is_null()
+        {
+            errors.push(FieldError::invalid(
+                pointer.replace('/', "."),
+                selector,
+                "must be a string",
+            ));
+        }
+    }
+}

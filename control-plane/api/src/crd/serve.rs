@@ -1,0 +1,210 @@
+//! The kinds that a definition makes: one for each version that is served.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use evenkeel_shared::json::path::JsonPath;
+use serde_json::Value;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    convert::{Version, Versions},
+    custom::{Custom, Scale},
+    intern::{keep, keep_all},
+    items, text, texts,
+};
+use crate::{
+    kind::{Cell, Column, Conversion, Kind, KindScope, Subresource, SubresourceKind},
+    object::meta,
+    openapi::Packed,
+    request::version,
+    schema::TypeRef,
+    structural::read,
+};
+
+/// What the age column of a kind without columns of its own says of itself.
+const AGE: &str = "CreationTimestamp is a timestamp representing the server time when this object was created. It is not guaranteed to be set in happens-before order across separate operations. Clients may not set this value. It is represented in RFC3339 form and is in UTC.\n\nPopulated by the system. Read-only. Null for lists. More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#metadata";
+
+/// The kinds of a definition whose names were accepted. `None`: there is no room for its names.
+/// `replaced` is cancelled when they are to go.
+pub(super) fn kinds(definition: &Value, replaced: &CancellationToken) -> Option<Vec<Kind>> {
+    let spec = &definition["spec"];
+    let group = text(spec, "/group");
+    let versions = items(spec, "/versions");
+    let all = versions
+        .iter()
+        .map(|version| {
+            let schema = &version["schema"]["openAPIV3Schema"];
+            let known = Version {
+                props: Arc::new(read::read(schema)),
+                schema: TypeRef::structural(schema),
+            };
+            (format!("{group}/{}", text(version, "/name")), known)
+        })
+        .collect::<BTreeMap<_, _>>();
+    let all = Arc::new(all);
+    let storage = versions
+        .iter()
+        .find(|version| version["storage"] == true)
+        .map(|version| format!("{group}/{}", text(version, "/name")))
+        .unwrap_or_default();
+    // Before the first change of its spec, a definition with one version has nothing to convert.
+    let converts = versions.len() > 1 || definition["metadata"]["generation"] != 1;
+    versions
+        .iter()
+        .filter(|version| version["served"] == true)
+        .map(|version| {
+            let conversion = converts.then(|| Versions {
+                own: format!("{group}/{}", text(version, "/name")),
+                storage: storage.clone(),
+                all: Arc::clone(&all),
+            });
+            let kind = kind(definition, version, &all, conversion)?;
+            Some(Kind {
+                replaced: Some(replaced.clone()),
+                ..kind
+            })
+        })
+        .collect()
+}
+
+fn kind(
+    definition: &Value,
+    version: &Value,
+    all: &BTreeMap<String, Version>,
+    conversion: Option<Versions>,
+) -> Option<Kind> {
+    let names = &definition["status"]["acceptedNames"];
+    let group = keep(text(definition, "/spec/group"))?;
+    let plural = keep(text(names, "/plural"))?;
+    let name = text(version, "/name");
+    let known = all.get(&format!("{group}/{name}"))?;
+    let (subresources, scale) = subresources(version)?;
+    let selectable = items(version, "/selectableFields")
+        .iter()
+        .map(|field| text(field, "/jsonPath").trim_start_matches('.'))
+        .collect::<Vec<_>>();
+    Some(Kind {
+        list_kind: Some(keep(text(names, "/listKind"))?),
+        short_names: keep_all(&texts(names, "/shortNames"))?,
+        categories: keep_all(&texts(names, "/categories"))?,
+        scope: match text(definition, "/spec/scope") {
+            "Cluster" => KindScope::Cluster,
+            _ => KindScope::Namespaced,
+        },
+        columns: columns(version),
+        selectable_fields: keep_all(&selectable)?,
+        strategy: Arc::new(Custom {
+            group,
+            plural,
+            props: Arc::clone(&known.props),
+            has_status: version["subresources"]["status"].is_object(),
+            scale,
+            ending: meta::is_terminating(definition),
+        }),
+        subresources,
+        schema: Some(known.schema.clone()),
+        openapi: Some(Packed::of_value(&version["schema"]["openAPIV3Schema"])),
+        conversion: conversion.map(|versions| Arc::new(versions) as Arc<dyn Conversion>),
+        deprecation: deprecation(definition, version),
+        custom: true,
+        ..Kind::new(
+            group,
+            keep(name)?,
+            keep(text(names, "/kind"))?,
+            plural,
+            keep(text(names, "/singular"))?,
+        )
+    })
+}
+
+fn subresources(version: &Value) -> Option<(Vec<Subresource>, Option<Scale>)> {
+    let mut subresources = Vec::new();
+    if version["subresources"]["status"].is_object() {
+        subresources.push(Subresource {
+            name: "status",
+            kind: SubresourceKind::Status,
+        });
+    }
+    let scale = &version["subresources"]["scale"];
+    if !scale.is_object() {
+        return Some((subresources, None));
+    }
+    let pointer = |field: &str| {
+        let path = text(scale, &format!("/{field}"));
+        keep(&path.replace('.', "/"))
+    };
+    let places = Scale {
+        spec_replicas: pointer("specReplicasPath")?,
+        status_replicas: pointer("statusReplicasPath")?,
+        label_selector: pointer("labelSelectorPath").filter(|path| !path.is_empty()),
+    };
+    subresources.push(Subresource {
+        name: "scale",
+        kind: SubresourceKind::Scale {
+            spec_replicas: places.spec_replicas,
+            status_replicas: places.status_replicas,
+            label_selector: places.label_selector,
+        },
+    });
+    Some((subresources, Some(places)))
+}
+
+fn columns(version: &Value) -> Vec<Column> {
+    let columns = items(version, "/additionalPrinterColumns");
+    if columns.is_empty() {
+        return vec![Column {
+            name: "Age".into(),
+            type_: "date".into(),
+            format: "".into(),
+            priority: 0,
+            description: AGE.into(),
+            cell: Cell::Age,
+        }];
+    }
+    columns
+        .iter()
+        .filter_map(|column| {
+            let path = text(column, "/jsonPath");
+            let description = match text(column, "/description") {
+                "" => format!("Custom resource definition column (in JSONPath format): {path}"),
+                description => description.to_owned(),
+            };
+            Some(Column {
+                name: text(column, "/name").to_owned().into(),
+                type_: text(column, "/type").to_owned().into(),
+                format: text(column, "/format").to_owned().into(),
+                priority: column["priority"]
+                    .as_i64()
+                    .and_then(|priority| i32::try_from(priority).ok())
+                    .unwrap_or_default(),
+                description: description.into(),
+                cell: Cell::Path(Arc::new(JsonPath::parse(path).ok()?)),
+            })
+        })
+        .collect()
+}
+
+/// What users of a deprecated version are told; by default which version to use instead: the newest one.
+fn deprecation(definition: &Value, version: &Value) -> Option<Arc<str>> {
+    if version["deprecated"] != true {
+        return None;
+    }
+    if let Some(warning) = version["deprecationWarning"].as_str() {
+        return Some(warning.into());
+    }
+    let (group, kind) = (
+        text(definition, "/spec/group"),
+        text(definition, "/spec/names/kind"),
+    );
+    let own = text(version, "/name");
+    let better = items(definition, "/spec/versions")
+        .iter()
+        .filter(|other| other["served"] == true && other["deprecated"] != true)
+        .map(|other| text(other, "/name"))
+        .filter(|other| version::priority(other) > version::priority(own))
+        .max_by_key(|other| version::priority(other));
+    let instead = better.map_or_else(String::new, |better| {
+        format!("; use {group}/{better} {kind}")
+    });
+    Some(format!("{group}/{own} {kind} is deprecated{instead}").into())
+}

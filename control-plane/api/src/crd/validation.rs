@@ -1,0 +1,386 @@
+//! What is wrong with a definition, in the words of the reference server.
+//!
+//! What all versions have in common is named once, at the place where the reference server's own type has it
+//! (`spec.validation`), and what differs by version.
+
+use std::collections::HashSet;
+
+use evenkeel_shared::{
+    field::{FieldError, FieldErrorKind},
+    validate::names,
+};
+use serde_json::{Value, json};
+
+use super::{is_true, items, kind::expected_name, schema, text, version};
+
+/// Bytes of a deprecation warning.
+const MAX_WARNING: usize = 256;
+/// Versions of a definition. The reference server has no such limit, but each is a kind with documents of its own.
+const MAX_VERSIONS: usize = 128;
+
+/// With too many versions nothing else is judged: some rules compare each of them with all others.
+fn too_many_versions(definition: &Value) -> Option<FieldError> {
+    let count = items(definition, "/spec/versions").len();
+    (count > MAX_VERSIONS).then(|| FieldError::too_many("spec.versions", count, MAX_VERSIONS))
+}
+
+/// Of a new definition.
+pub(super) fn create(definition: &Value) -> Vec<FieldError> {
+    if let Some(error) = too_many_versions(definition) {
+        return vec![error];
+    }
+    let mut errors = Vec::new();
+    let name = text(definition, "/metadata/name");
+    if name != expected_name(definition) {
+        errors.push(FieldError::invalid(
+            "metadata.name",
+            &name.into(),
+            "must be spec.names.plural+\".\"+spec.group",
+        ));
+    }
+    spec(&definition["spec"], &mut errors);
+    stored_versions(definition, &mut errors);
+    approval(definition, &mut errors);
+    errors
+}
+
+/// Groups of Kubernetes' own take a definition only with a word of why.
+fn approval(definition: &Value, errors: &mut Vec<FieldError>) {
+    const ANNOTATION: &str = "api-approved.kubernetes.io";
+    let group = text(definition, "/spec/group");
+    let is_own = |domain: &str| {
+        let rest = group.strip_suffix(domain);
+        rest.is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+    };
+    if !is_own("k8s.io") && !is_own("kubernetes.io") {
+        return;
+    }
+    let approval = definition["metadata"]["annotations"][ANNOTATION]
+        .as_str()
+        .unwrap_or_default();
+    let path = format!("metadata.annotations[{ANNOTATION}]");
+    let place = "see https://github.com/kubernetes/enhancements/pull/1111";
+    let why = format!("protected groups must have approval annotation \"{ANNOTATION}\"");
+    let is_address = approval
+        .split_once("://")
+        .is_some_and(|(scheme, rest)| !scheme.is_empty() && !rest.is_empty());
+    if approval.is_empty() {
+        errors.push(FieldError::required(path, &format!("{why}, {place}")));
+    } else if !approval.starts_with("unapproved") && !is_address {
+        let why =
+            format!("{why} with either a URL or a reason starting with \"unapproved\", {place}");
+        errors.push(FieldError::invalid(path, &approval.into(), &why));
+    }
+}
+
+/// Of a change. What did not change is not judged again.
+pub(super) fn update(new: &Value, old: &Value) -> Vec<FieldError> {
+    let mut errors = Vec::new();
+    let mut immutable = |path: &str| {
+        let pointer = format!("/{}", path.replace('.', "/"));
+        let value = new.pointer(&pointer).unwrap_or(&Value::Null);
+        if Some(value) != old.pointer(&pointer) {
+            errors.push(FieldError::invalid(path, value, "field is immutable"));
+        }
+    };
+    if is_true(old, "Established") {
+        immutable("spec.scope");
+        immutable("spec.names.kind");
+    }
+    immutable("spec.group");
+    immutable("spec.names.plural");
+    if new["spec"] != old["spec"] {
+        if let Some(error) = too_many_versions(new) {
+            return vec![error];
+        }
+        spec(&new["spec"], &mut errors);
+        // A stored CRD stays editable with the cost that its rules have, as in Kubernetes.
+        let is_cost = |error: &FieldError| error.message.contains("estimated");
+        if errors.iter().any(is_cost) {
+            let mut before = Vec::new();
+            spec(&old["spec"], &mut before);
+            errors.retain(|error| !(is_cost(error) && before.contains(error)));
+        }
+    }
+    stored_versions(new, &mut errors);
+    errors
+}
+
+fn stored_versions(definition: &Value, errors: &mut Vec<FieldError>) {
+    const PATH: &str = "status.storedVersions";
+    let versions = items(definition, "/spec/versions");
+    let known = &definition["status"]["storedVersions"];
+    if items(definition, "/status/storedVersions").is_empty() {
+        let why = "must have at least one stored version";
+        errors.push(FieldError::invalid(PATH, &Value::Null, why));
+        return;
+    }
+    for version in versions {
+        let (name, names) = (
+            &version["name"],
+            items(definition, "/status/storedVersions"),
+        );
+        if version["storage"] == true && !names.contains(name) {
+            let why = format!(
+                "must have the storage version {}",
+                name.as_str().unwrap_or_default()
+            );
+            errors.push(FieldError::invalid(PATH, known, &why));
+        }
+    }
+    for (index, stored) in items(definition, "/status/storedVersions")
+        .iter()
+        .enumerate()
+    {
+        if !versions.iter().any(|version| version["name"] == *stored) {
+            let name = stored.as_str().unwrap_or_default();
+            errors.push(FieldError::invalid(
+                format!("status.storedVersions[{index}]"),
+                stored,
+                &format!(
+                    "missing from spec.versions; {name} was previously a storage version, and must remain in spec.versions until a storage migration ensures no data remains persisted in {name} and removes {name} from status.storedVersions"
+                ),
+            ));
+        }
+    }
+}
+
+fn spec(spec: &Value, errors: &mut Vec<FieldError>) {
+    let group = text(spec, "/group");
+    if group.is_empty() {
+        errors.push(FieldError::required("spec.group", ""));
+    } else {
+        let why = names::subdomain(group);
+        if !why.is_empty() {
+            errors.push(FieldError::invalid(
+                "spec.group",
+                &group.into(),
+                &why.join(","),
+            ));
+        } else if !group.contains('.') {
+            errors.push(FieldError::invalid(
+                "spec.group",
+                &group.into(),
+                "should be a domain with at least one dot",
+            ));
+        }
+    }
+    match text(spec, "/scope") {
+        "Cluster" | "Namespaced" => {}
+        "" => errors.push(FieldError::required("spec.scope", "")),
+        _ => errors.push(FieldError::not_supported(
+            "spec.scope",
+            &spec["scope"],
+            &["Cluster", "Namespaced"],
+        )),
+    }
+    if spec["preserveUnknownFields"] == true {
+        errors.push(FieldError::invalid(
+            "spec.preserveUnknownFields",
+            &json!(true),
+            "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead",
+        ));
+    }
+    versions(spec, errors);
+    names(&spec["names"], errors);
+    let strategy = text(spec, "/conversion/strategy");
+    if strategy.is_empty() {
+        errors.push(FieldError::required("spec.conversion.strategy", ""));
+    } else if strategy != "None" {
+        // Webhooks would have to be called by this server, which calls nobody.
+        let known: &[&str] = if strategy == "Webhook" {
+            &["None"]
+        } else {
+            &["None", "Webhook"]
+        };
+        let path = "spec.conversion.strategy";
+        errors.push(FieldError::not_supported(path, &strategy.into(), known));
+    }
+}
+
+fn names(names: &Value, errors: &mut Vec<FieldError>) {
+    for field in ["plural", "singular", "kind", "listKind"] {
+        let path = format!("spec.names.{field}");
+        let name = text(names, &format!("/{field}"));
+        if name.is_empty() {
+            errors.push(FieldError::required(path, ""));
+            continue;
+        }
+        let is_kind = field.ends_with("ind");
+        if let Some(why) = names::letter_label(&if is_kind {
+            name.to_lowercase()
+        } else {
+            name.to_owned()
+        }) {
+            let why = if is_kind {
+                format!("may have mixed case, but should otherwise match: {why}")
+            } else {
+                why
+            };
+            errors.push(FieldError::invalid(path, &name.into(), &why));
+        }
+    }
+    for field in ["shortNames", "categories"] {
+        for (index, name) in items(names, &format!("/{field}")).iter().enumerate() {
+            if let Some(why) = names::letter_label(name.as_str().unwrap_or_default()) {
+                errors.push(FieldError::invalid(
+                    format!("spec.names.{field}[{index}]"),
+                    name,
+                    &why,
+                ));
+            }
+        }
+    }
+    if text(names, "/kind") == text(names, "/listKind") && !text(names, "/kind").is_empty() {
+        errors.push(FieldError::invalid(
+            "spec.names.listKind",
+            &names["listKind"],
+            "kind and listKind may not be the same",
+        ));
+    }
+}
+
+fn versions(spec: &Value, errors: &mut Vec<FieldError>) {
+    let versions = items(spec, "/versions");
+    let mut seen = HashSet::new();
+    let mut unique = true;
+    for (index, version) in versions.iter().enumerate() {
+        let path = format!("spec.versions[{index}]");
+        let name = text(version, "/name");
+        unique &= seen.insert(name);
+        if let Some(why) = names::letter_label(name) {
+            errors.push(FieldError::invalid(
+                format!("{path}.name"),
+                &name.into(),
+                &why,
+            ));
+        }
+        if let Some(warning) = version["deprecationWarning"].as_str() {
+            let path = format!("{path}.deprecationWarning");
+            let why = if version["deprecated"] != true {
+                Some("can only be set for deprecated versions".to_owned())
+            } else if warning.is_empty() {
+                Some("must not be an empty string".to_owned())
+            } else if let Some((index, _)) =
+                warning.char_indices().find(|(_, one)| one.is_control())
+            {
+                Some(format!(
+                    "must only contain printable UTF-8 characters; non-printable character found at index {index}"
+                ))
+            } else {
+                let is_long = warning.len() > MAX_WARNING;
+                is_long.then(|| format!("must be <= {MAX_WARNING} characters long"))
+            };
+            errors.extend(why.map(|why| FieldError::invalid(path, &warning.into(), &why)));
+        }
+    }
+    let storage = versions.iter().filter(|version| version["storage"] == true);
+    for (is_right, why) in [
+        (unique, "must contain unique version names"),
+        (
+            storage.count() == 1,
+            "must have exactly one version marked as storage version",
+        ),
+    ] {
+        if !is_right {
+            errors.push(FieldError {
+                kind: FieldErrorKind::Invalid,
+                path: "spec.versions".into(),
+                message: format!("Invalid value: {}: {why}", shown(spec)),
+            });
+        }
+    }
+    let first = versions.first().map(|version| text(version, "/name"));
+    if let Some((name, why)) = first.and_then(|name| Some((name, names::letter_label(name)?))) {
+        // An old field that is the first version's name.
+        errors.push(FieldError::invalid("spec.version", &name.into(), &why));
+    }
+    each(spec, "schema", "validation", &mut |path, validation, _| {
+        let schema = &validation["openAPIV3Schema"];
+        let path = format!("{path}.openAPIV3Schema");
+        if schema.is_object() {
+            if schema["nullable"] == true {
+                let path = format!("{path}.nullable");
+                errors.push(FieldError::forbidden(
+                    path,
+                    "nullable cannot be true at the root",
+                ));
+            }
+            schema::check(schema, &path, errors);
+        } else {
+            errors.push(FieldError::required(path, ""));
+        }
+    });
+    each(
+        spec,
+        "additionalPrinterColumns",
+        "additionalPrinterColumns",
+        &mut |path, list, _| {
+            for (index, one) in items(list, "").iter().enumerate() {
+                version::column(one, &format!("{path}[{index}]"), errors);
+            }
+        },
+    );
+    each(
+        spec,
+        "subresources",
+        "subresources",
+        &mut |path, subresources, _| {
+            version::scale(&subresources["scale"], &format!("{path}.scale"), errors);
+        },
+    );
+    each(
+        spec,
+        "selectableFields",
+        "selectableFields",
+        &mut |path, list, version| {
+            version::selectable(items(list, ""), version, path, errors);
+        },
+    );
+}
+
+/// The versions as the reference server prints its own type of them: what is the same in all of them is not there.
+fn shown(spec: &Value) -> String {
+    let versions = items(spec, "/versions").iter().map(|version| {
+        let own = |field: &str| {
+            let versions = items(spec, "/versions");
+            let same = versions.iter().all(|other| other[field] == version[field]);
+            if same { &Value::Null } else { &version[field] }
+        };
+        let is = |field: &str| version[field] == true;
+        format!(
+            "{{\"Name\":{},\"Served\":{},\"Storage\":{},\"Deprecated\":{},\"DeprecationWarning\":{},\"Schema\":{},\"Subresources\":{},\"AdditionalPrinterColumns\":{},\"SelectableFields\":{}}}",
+            version["name"],
+            is("served"),
+            is("storage"),
+            is("deprecated"),
+            version["deprecationWarning"],
+            own("schema"),
+            own("subresources"),
+            own("additionalPrinterColumns"),
+            own("selectableFields"),
+        )
+    });
+    format!("[{}]", versions.collect::<Vec<_>>().join(","))
+}
+
+/// Looks at a field of all versions: once when it is the same in all of them, at its place in the spec.
+fn each(spec: &Value, field: &str, common: &str, look: &mut dyn FnMut(&str, &Value, &Value)) {
+    let versions = items(spec, "/versions");
+    let Some(first) = versions.first() else {
+        return;
+    };
+    let same = versions
+        .iter()
+        .all(|version| version[field] == first[field]);
+    if same && !first[field].is_null() {
+        return look(&format!("spec.{common}"), &first[field], first);
+    }
+    for (index, version) in versions.iter().enumerate() {
+        look(
+            &format!("spec.versions[{index}].{field}"),
+            &version[field],
+            version,
+        );
+    }
+}

@@ -1,0 +1,163 @@
+//! Requests to paths that are no resources: endpoints of the program, health, version, metrics, OpenAPI, discovery.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::{
+    HeaderValue, Method, Response, StatusCode,
+    header::{self, HeaderName},
+    request::Parts,
+};
+
+use super::{
+    Server,
+    body::Body,
+    handle::{JSON, Seen, TEXT, failed, header_text, read},
+    openapi, resource,
+};
+use crate::{
+    request::{accept, accept::Discovery, path::Route, query::Query},
+    status::Failure,
+};
+
+const METRICS: HeaderValue =
+    HeaderValue::from_static("application/openmetrics-text; version=1.0.0; charset=utf-8");
+
+/// An answer in plain text.
+fn text(server: &Arc<Server>, code: StatusCode, text: impl Into<Bytes>) -> Response<Body> {
+    let mut response = Response::new(Body::whole(server, text));
+    *response.status_mut() = code;
+    response.headers_mut().insert(header::CONTENT_TYPE, TEXT);
+    response.headers_mut().insert(
+        HeaderName::from_static("x-content-type-options"),
+        HeaderValue::from_static("nosniff"),
+    );
+    response
+}
+
+/// The answer to a path that names nothing at all.
+pub(super) fn nothing_there(server: &Arc<Server>) -> Response<Body> {
+    text(server, StatusCode::NOT_FOUND, "404 page not found\n")
+}
+
+/// Answers a request that was authorized, where it had to be.
+pub(super) async fn answer<B>(
+    server: &Arc<Server>,
+    parts: &Parts,
+    query: &Query,
+    route: &Route,
+    body: B,
+    seen: &Seen,
+) -> Result<Response<Body>, Failure>
+where
+    B: http_body::Body<Data = Bytes> + Send + Unpin,
+    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+{
+    let path = parts.uri.path();
+    let found = server.routes.iter().find(|(pattern, _)| {
+        path == pattern || (pattern.ends_with('/') && path.starts_with(pattern.as_str()))
+    });
+    if let Some((_, route)) = found {
+        let bytes = read(server, parts, body).await?;
+        let response = route
+            .answer(Arc::clone(&seen.user), parts.clone(), bytes)
+            .await;
+        return Ok(response.map(|bytes| Body::whole(server, bytes)));
+    }
+    let read_only = matches!(parts.method, Method::GET | Method::HEAD);
+    let health = ["/healthz", "/livez", "/readyz"]
+        .iter()
+        .any(|endpoint| path == *endpoint || path.starts_with(&format!("{endpoint}/")));
+    if health && read_only {
+        return Ok(match server.health(path, query) {
+            Some(health) => text(server, health.code, health.text),
+            None => nothing_there(server),
+        });
+    }
+    match path {
+        "/version" | "/version/" if read_only => {
+            let body = serde_json::to_vec(&server.version).unwrap_or_default();
+            let mut response = Response::new(Body::whole(server, body));
+            response.headers_mut().insert(header::CONTENT_TYPE, JSON);
+            return Ok(response);
+        }
+        "/metrics" if read_only => return metrics(server),
+        "/openapi/v3" | "/openapi/v3/" if read_only => return openapi::index(server).await,
+        "/openapi/v2" if read_only => return openapi::whole(server, parts).await,
+        _ if path.starts_with("/openapi/v3/") && read_only => {
+            return openapi::document(server, parts, query, path).await;
+        }
+        "/version" | "/metrics" => return Err(Failure::method_not_allowed()),
+        _ => {}
+    }
+    match route {
+        Route::Other | Route::Resource(_) => Ok(nothing_there(server)),
+        // The list of groups is told whatever the method is, as the reference server does.
+        Route::Groups => Ok(discovery(server, parts, route)),
+        _ if !read_only => Err(Failure::method_not_allowed()),
+        route => Ok(discovery(server, parts, route)),
+    }
+}
+
+fn metrics(server: &Arc<Server>) -> Result<Response<Body>, Failure> {
+    let mut text = String::new();
+    prometheus_client::encoding::text::encode(&mut text, &server.metrics_registry.lock())
+        .map_err(|error| Failure::internal(error.to_string()))?;
+    let mut response = Response::new(Body::whole(server, text));
+    response.headers_mut().insert(header::CONTENT_TYPE, METRICS);
+    Ok(response)
+}
+
+fn discovery(server: &Arc<Server>, parts: &Parts, route: &Route) -> Response<Body> {
+    let accept = header_text(&parts.headers, &header::ACCEPT);
+    let host = match header_text(&parts.headers, &header::HOST) {
+        "" => parts.uri.authority().map_or("", |host| host.as_str()),
+        host => host,
+    };
+    let table = server.registry.table();
+    let is_own = match route {
+        Route::Core => true,
+        Route::GroupVersion { group, .. } => resource::is_builtin(&table, group),
+        _ => false,
+    };
+    let is_root = matches!(route, Route::Core | Route::Groups);
+    let produced = if is_own {
+        accept::produced(accept)
+    } else {
+        Ok(())
+    };
+    let wanted = produced.and_then(|()| Discovery::parse(accept, is_root));
+    let form = wanted.as_ref().map_or(Discovery::Plain, |form| *form);
+    let Some(document) = server.discovery.document(&table, route, form, host) else {
+        let builtin = matches!(route, Route::GroupVersion { group, .. } if resource::is_builtin(&table, group));
+        return if builtin {
+            failed(server, &Failure::unknown_path())
+        } else {
+            nothing_there(server)
+        };
+    };
+    if let Err(failure) = wanted {
+        return failed(server, &failure);
+    }
+    let known = header_text(&parts.headers, &header::IF_NONE_MATCH)
+        .split(',')
+        .any(|tag| tag.trim() == document.etag);
+    let mut response = if known {
+        let mut response = Response::new(Body::whole(server, Bytes::new()));
+        *response.status_mut() = StatusCode::NOT_MODIFIED;
+        response
+    } else {
+        Response::new(Body::whole(server, document.body))
+    };
+    let headers = response.headers_mut();
+    headers.insert(
+        header::CONTENT_TYPE,
+        HeaderValue::from_static(document.content_type),
+    );
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("public"));
+    headers.insert(header::VARY, HeaderValue::from_static("Accept"));
+    if let Ok(etag) = HeaderValue::from_str(&document.etag) {
+        headers.insert(header::ETAG, etag);
+    }
+    response
+}

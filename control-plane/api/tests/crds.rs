@@ -1,0 +1,387 @@
+//! Definitions from their first POST to their end, over a store that outlives the server.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use evenkeel_api::{Server, attributes_of, crd, crd::Definitions, kind::Registry};
+use evenkeel_store::{Store, StoreOptions};
+use http::{Method, Request, StatusCode};
+use http_body_util::{BodyExt as _, Full};
+use serde_json::{Value, json};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+/// Nothing here takes longer than this.
+const DEADLINE: Duration = Duration::from_secs(20);
+const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+const GADGETS: &str = "/apis/example.org/v1/namespaces/a/gadgets";
+
+fn server(store: &Store) -> Arc<Server> {
+    let registry = Arc::new(Registry::new(crate::small::kinds()));
+    registry.register([crd::kind(None)]);
+    let namespaces = registry.table().kinds[0].resource();
+    Server::builder(store.clone(), registry)
+        .namespaces(namespaces)
+        .authorizer(Arc::new(crate::small::AllowAll))
+        .build()
+}
+
+fn request(method: &str, path: &str, body: &Value) -> Request<Full<Bytes>> {
+    let body = if body.is_null() {
+        Bytes::new()
+    } else {
+        body.to_string().into()
+    };
+    let type_ = if method == "PATCH" {
+        "application/merge-patch+json"
+    } else {
+        "application/json"
+    };
+    Request::builder()
+        .method(Method::from_bytes(method.as_bytes()).unwrap())
+        .uri(path)
+        .header("content-type", type_)
+        .body(Full::new(body))
+        .unwrap()
+}
+
+async fn ask(server: &Arc<Server>, method: &str, path: &str, body: Value) -> (StatusCode, Value) {
+    let response = server.answer(request(method, path, &body)).await;
+    let status = response.status();
+    let bytes = response.into_body().collect().await.unwrap().to_bytes();
+    (status, serde_json::from_slice(&bytes).unwrap_or_default())
+}
+
+/// Asks until the answer has this code.
+async fn until(server: &Arc<Server>, method: &str, path: &str, code: StatusCode) -> Value {
+    let found = async {
+        loop {
+            let (status, answer) = ask(server, method, path, Value::Null).await;
+            if status == code {
+                return answer;
+            }
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    timeout(DEADLINE, found).await.expect("the answer in time")
+}
+
+fn gadgets(maximum: i64) -> Value {
+    json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": "gadgets.example.org"},
+        "spec": {"group": "example.org", "scope": "Namespaced", "names": {"plural": "gadgets", "kind": "Gadget"},
+            "versions": [{"name": "v1", "served": true, "storage": true, "subresources": {"status": {}},
+                "schema": {"openAPIV3Schema": {"type": "object", "properties": {
+                    "spec": {"type": "object", "properties": {
+                        "n": {"type": "integer", "default": 1, "maximum": maximum},
+                        "m": {"type": "integer"}},
+                        "x-kubernetes-validations": [{"rule": "!has(self.m) || self.m < self.n"}]},
+                    "status": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}}}}}]},
+    })
+}
+
+fn gadget(name: &str, spec: &Value) -> Value {
+    json!({"apiVersion": "example.org/v1", "kind": "Gadget", "metadata": {"name": name}, "spec": spec})
+}
+
+#[tokio::test]
+async fn a_definition_makes_a_kind_that_lasts_until_it_is_deleted() {
+    let attributes = attributes_of(Arc::new(Registry::new(crate::small::kinds())));
+    let store = Store::in_memory(StoreOptions::new(attributes));
+    let first = server(&store);
+    let stop = CancellationToken::new();
+    let running = tokio::spawn(
+        Definitions::load(&first)
+            .expect("the kind")
+            .run(stop.clone()),
+    );
+    let namespace = json!({"metadata": {"name": "a"}});
+    ask(&first, "POST", "/api/v1/namespaces", namespace).await;
+    let (status, _) = ask(&first, "GET", GADGETS, Value::Null).await;
+    assert_eq!(status, StatusCode::NOT_FOUND);
+    let (status, made) = ask(&first, "POST", DEFINITIONS, gadgets(10)).await;
+    assert_eq!(
+        (status, &made["spec"]["names"]["listKind"]),
+        (StatusCode::CREATED, &json!("GadgetList"))
+    );
+    until(&first, "GET", GADGETS, StatusCode::OK).await;
+
+    // Its objects are completed, pruned and judged.
+    let (status, made) = ask(&first, "POST", GADGETS, gadget("g", &json!({"odd": 1}))).await;
+    assert_eq!(
+        (status, &made["spec"]),
+        (StatusCode::CREATED, &json!({"n": 1}))
+    );
+    for (spec, field) in [(json!({"n": 11}), "spec.n"), (json!({"m": 1}), "spec")] {
+        let (status, failure) = ask(&first, "POST", GADGETS, gadget("bad", &spec)).await;
+        assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY);
+        assert_eq!(failure["details"]["causes"][0]["field"], field);
+    }
+
+    // A change of the definition ends watches, so that they begin again with the new schema.
+    let watch = first
+        .answer(request(
+            "GET",
+            &format!("{GADGETS}?watch=true"),
+            &Value::Null,
+        ))
+        .await;
+    let path = format!("{DEFINITIONS}/gadgets.example.org");
+    let change = json!({"spec": {"versions": gadgets(20)["spec"]["versions"]}});
+    let (status, _) = ask(&first, "PATCH", &path, change).await;
+    assert_eq!(status, StatusCode::OK);
+    let told = timeout(DEADLINE, watch.into_body().collect())
+        .await
+        .expect("the watch ends")
+        .unwrap()
+        .to_bytes();
+    let event: Value = serde_json::from_slice(&told).expect("one event");
+    assert_eq!(
+        (&event["type"], &event["object"]["metadata"]["name"]),
+        (&json!("ADDED"), &json!("g"))
+    );
+
+    // Another server over the same store has the kind from the start.
+    stop.cancel();
+    running.await.unwrap();
+    let second = server(&store);
+    let definitions = Definitions::load(&second).expect("the kind");
+    let (status, list) = ask(&second, "GET", GADGETS, Value::Null).await;
+    assert_eq!(
+        (status, list["items"].as_array().map(Vec::len)),
+        (StatusCode::OK, Some(1))
+    );
+    let (status, _) = ask(&second, "POST", GADGETS, gadget("h", &json!({"n": 15}))).await;
+    assert_eq!(status, StatusCode::CREATED);
+
+    // It goes with its objects.
+    let stop = CancellationToken::new();
+    let running = tokio::spawn(definitions.run(stop.clone()));
+    let (status, answer) = ask(&second, "DELETE", &path, Value::Null).await;
+    assert_eq!(
+        (status, &answer["kind"]),
+        (StatusCode::OK, &json!("CustomResourceDefinition"))
+    );
+    until(&second, "GET", &path, StatusCode::NOT_FOUND).await;
+    until(&second, "GET", GADGETS, StatusCode::NOT_FOUND).await;
+    let left = evenkeel_store::Scope::all(evenkeel_store::Resource::new("example.org", "gadgets"));
+    assert!(store.list_and_watch(&left).0.objects.is_empty());
+    stop.cancel();
+    running.await.unwrap();
+}
+
+#[tokio::test]
+async fn what_is_wrong_with_a_definition_is_named() {
+    let attributes = attributes_of(Arc::new(Registry::new(crate::small::kinds())));
+    let server = server(&Store::in_memory(StoreOptions::new(attributes)));
+    let with = |pointer: &str, value: Value| {
+        let mut definition = gadgets(10);
+        *definition.pointer_mut(pointer).expect("a place") = value;
+        definition
+    };
+    let properties = "/spec/versions/0/schema/openAPIV3Schema/properties";
+    let below = "spec.validation.openAPIV3Schema.properties[spec]";
+    let table = [
+        (
+            with("/metadata/name", json!("x.example.org")),
+            "metadata.name".to_owned(),
+        ),
+        (
+            with("/spec/group", json!("example")),
+            "metadata.name".to_owned(),
+        ),
+        (
+            with("/spec/scope", json!("Galaxy")),
+            "spec.scope".to_owned(),
+        ),
+        (
+            with("/spec/names/kind", json!("")),
+            "spec.names.kind".to_owned(),
+        ),
+        (
+            with("/spec/versions/0/name", json!("V1")),
+            "spec.versions[0].name".to_owned(),
+        ),
+        (
+            with("/spec/versions/0/storage", json!(false)),
+            "spec.versions".to_owned(),
+        ),
+        (
+            with("/spec/versions/0/schema", json!({})),
+            "spec.validation.openAPIV3Schema".to_owned(),
+        ),
+        (
+            with(
+                "/spec/versions/0/subresources",
+                json!({"scale": {"specReplicasPath": ".x.y", "statusReplicasPath": ".status.n"}}),
+            ),
+            "spec.subresources.scale.specReplicasPath".to_owned(),
+        ),
+        (
+            with(properties, json!({"spec": {"properties": {}}})),
+            format!("{below}.type"),
+        ),
+        (
+            with(
+                properties,
+                json!({"spec": {"type": "object", "properties": {"a": {"type": "array"}}}}),
+            ),
+            format!("{below}.properties[a].items"),
+        ),
+        (
+            // The reference server looks for that at the root alone.
+            with(
+                "/spec/versions/0/schema/openAPIV3Schema",
+                json!({
+                    "type": "object",
+                    "properties": {"spec": {"type": "object", "properties": {"a": {"type": "string"}}}},
+                    "oneOf": [{"properties": {"spec": {"properties": {"b": {"minLength": 1}}}}}],
+                }),
+            ),
+            format!("{below}.properties[b]"),
+        ),
+        (
+            with(
+                properties,
+                json!({"spec": {"type": "object", "x-kubernetes-validations": [{"rule": "self.x == 1"}]}}),
+            ),
+            format!("{below}.x-kubernetes-validations[0].rule"),
+        ),
+    ];
+    for (definition, field) in table {
+        let (status, failure) = ask(&server, "POST", DEFINITIONS, definition).await;
+        assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{field}");
+        let causes = failure["details"]["causes"].as_array().expect("causes");
+        let found = causes.iter().any(|cause| cause["field"] == *field);
+        assert!(found, "{field}: {causes:?}");
+    }
+}
+
+/// A server with gadgets whose spec has this schema.
+async fn with_spec(schema: Value) -> Arc<Server> {
+    let attributes = attributes_of(Arc::new(Registry::new(crate::small::kinds())));
+    let server = server(&Store::in_memory(StoreOptions::new(attributes)));
+    tokio::spawn(
+        Definitions::load(&server)
+            .expect("the kind")
+            .run(CancellationToken::new()),
+    );
+    ask(
+        &server,
+        "POST",
+        "/api/v1/namespaces",
+        json!({"metadata": {"name": "a"}}),
+    )
+    .await;
+    let mut definition = gadgets(1);
+    definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"] = schema;
+    let (status, made) = ask(&server, "POST", DEFINITIONS, definition).await;
+    assert_eq!(status, StatusCode::CREATED, "{made}");
+    until(&server, "GET", GADGETS, StatusCode::OK).await;
+    server
+}
+
+async fn with_any_spec() -> Arc<Server> {
+    with_spec(json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true})).await
+}
+
+#[tokio::test]
+async fn nothing_is_stored_that_could_not_be_read_back() {
+    let server = with_any_spec().await;
+    let deep = |levels| (0..levels).fold(json!(1), |below, _| json!({"a": below}));
+    for (spec, want) in [
+        (deep(111), 413),
+        (json!({"$serde_json::private::RawValue": 1}), 400),
+        (deep(110), 201),
+    ] {
+        assert_eq!(
+            ask(&server, "POST", GADGETS, gadget("g", &spec)).await.0,
+            want
+        );
+    }
+    let (_, list) = ask(&server, "GET", GADGETS, Value::Null).await;
+    assert_eq!(list["items"][0]["spec"], deep(110));
+}
+
+#[tokio::test]
+async fn patches_do_not_grow_an_object_without_end() {
+    let server = with_any_spec().await;
+    ask(&server, "POST", GADGETS, gadget("g", &json!({}))).await;
+    for round in 0..6 {
+        let more = json!({"spec": {round.to_string(): "x".repeat(3_000_000)}});
+        let answer = server
+            .answer(request("PATCH", &format!("{GADGETS}/g"), &more))
+            .await;
+        assert_eq!(answer.status(), if round < 5 { 200 } else { 413 });
+    }
+}
+
+#[tokio::test]
+async fn defaults_of_defaults_do_not_take_all_memory() {
+    let text = json!({"type": "string", "default": "x".repeat(10_000)});
+    let schema = (0..12).fold(text, |below, _| {
+        json!({"type": "array", "default": vec![json!({}); 10], "items": {"type": "object", "properties": {"a": below}}})
+    });
+    let server = with_spec(schema).await;
+    let (status, _) = ask(&server, "POST", GADGETS, gadget("g", &json!([{}]))).await;
+    assert_eq!(status, StatusCode::PAYLOAD_TOO_LARGE);
+}
+
+#[tokio::test]
+async fn thousands_of_faults_make_an_answer_of_bounded_size() {
+    let server = with_any_spec().await;
+    let owners = (0..30_000).map(|uid| json!({"uid": uid.to_string(), "controller": true}));
+    let mut object = gadget("g", &json!({}));
+    object["metadata"]["ownerReferences"] = owners.collect();
+    let answer = server.answer(request("POST", GADGETS, &object)).await;
+    assert_eq!(answer.status(), StatusCode::UNPROCESSABLE_ENTITY);
+    let bytes = answer.into_body().collect().await.unwrap().to_bytes();
+    assert!(bytes.len() < 8 << 20, "{}", bytes.len());
+}
+
+#[tokio::test]
+async fn a_definition_cannot_have_any_number_of_versions() {
+    let server = server(&Store::in_memory(StoreOptions::without_attributes()));
+    let own = format!("{DEFINITIONS}/gadgets.example.org");
+    for (method, path, count, code) in [
+        ("POST", DEFINITIONS, 129, 422),
+        ("POST", DEFINITIONS, 128, 201),
+        ("PATCH", own.as_str(), 129, 422),
+    ] {
+        let mut definition = gadgets(10);
+        let versions = (1..=count).map(|number: u32| {
+            json!({"name": format!("v{number}"), "served": true, "storage": number == 1,
+                "schema": {"openAPIV3Schema": {"type": "object"}}})
+        });
+        definition["spec"]["versions"] = versions.collect();
+        let (status, answer) = ask(&server, method, path, definition).await;
+        assert_eq!(status.as_u16(), code, "{method} of {count}: {answer}");
+        if code == 422 {
+            assert_eq!(answer["details"]["causes"][0]["field"], "spec.versions");
+        }
+    }
+}
+
+#[test]
+fn openapi_documents_are_not_made_on_a_worker() {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .max_blocking_threads(1)
+        .build()
+        .unwrap();
+    runtime.block_on(async {
+        let server = server(&Store::in_memory(StoreOptions::without_attributes()));
+        for path in ["/openapi/v2", "/openapi/v3", "/openapi/v3/api/v1"] {
+            // While the only other thread is taken, an answer could come from this one alone.
+            let (free, freed) = tokio::sync::oneshot::channel::<()>();
+            let taken = tokio::task::spawn_blocking(move || freed.blocking_recv());
+            let mut answer = Box::pin(ask(&server, "GET", path, Value::Null));
+            let polled = futures::poll!(&mut answer);
+            assert!(polled.is_pending(), "{path}");
+            free.send(()).unwrap();
+            taken.await.unwrap().unwrap();
+            assert_eq!(answer.await.0, StatusCode::OK, "{path}");
+        }
+    });
+}

@@ -1,0 +1,190 @@
+//! Keys from their sources.
+
+use std::path::Path;
+
+use bytes::Bytes;
+use evenkeel_hosted::provider::{Class, CloudError};
+use futures::future::BoxFuture;
+use http::Request;
+use serde_json::Value;
+
+use super::source::{Authorization, Source};
+use crate::{
+    aws::{Keys, Service, client::Shared},
+    transport,
+    transport::{Kind, Secret},
+    unreadable, unusable,
+};
+
+/// The largest token in a file, in bytes.
+const LARGEST: u64 = 64 << 10;
+/// How long a machine or an agent may take, with all attempts.
+const NEAR: std::time::Duration = std::time::Duration::from_secs(15);
+
+/// Fetches keys.
+pub(super) fn keys<'a>(
+    source: &'a Source,
+    shared: &'a Shared,
+) -> BoxFuture<'a, Result<Keys, CloudError>> {
+    Box::pin(async move {
+        match source {
+            Source::Static { id, secret, token } => Ok(Keys {
+                id: id.clone(),
+                secret: secret.clone(),
+                token: token.clone(),
+                expires: None,
+            }),
+            Source::WebIdentity {
+                role,
+                file,
+                session,
+            } => {
+                let token = read(file, "AWS_WEB_IDENTITY_TOKEN_FILE").await?;
+                shared.redactor.learn(&token);
+                let parameters = [
+                    ("RoleArn".to_owned(), role.clone()),
+                    ("RoleSessionName".to_owned(), session.clone()),
+                    ("WebIdentityToken".to_owned(), token),
+                ];
+                let action = "AssumeRoleWithWebIdentity";
+                let answer = shared
+                    .query(None, Service::Sts, action, &parameters)
+                    .await?;
+                let place = "/AssumeRoleWithWebIdentityResponse/AssumeRoleWithWebIdentityResult/Credentials";
+                answered(answer.pointer(place), "SecretAccessKey", "SessionToken")
+            }
+            Source::Role {
+                by,
+                role,
+                external,
+                session,
+            } => {
+                let by = keys(by, shared).await?;
+                shared.redactor.learn(by.secret.expose());
+                if let Some(token) = &by.token {
+                    shared.redactor.learn(token.expose());
+                }
+                let mut parameters = vec![
+                    ("RoleArn".to_owned(), role.clone()),
+                    ("RoleSessionName".to_owned(), session.clone()),
+                ];
+                if let Some(external) = external {
+                    parameters.push(("ExternalId".into(), external.clone()));
+                }
+                let answer = shared
+                    .query(Some(&by), Service::Sts, "AssumeRole", &parameters)
+                    .await?;
+                let place = "/AssumeRoleResponse/AssumeRoleResult/Credentials";
+                answered(answer.pointer(place), "SecretAccessKey", "SessionToken")
+            }
+            Source::Container { url, authorization } => {
+                let token = match authorization {
+                    Some(Authorization::File(file)) => {
+                        Some(read(file, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE").await?)
+                    }
+                    Some(Authorization::Text(text)) => Some(text.expose().to_owned()),
+                    None => None,
+                };
+                let mut request = Request::get(url);
+                if let Some(token) = &token {
+                    shared.redactor.learn(token);
+                    request = request.header("authorization", token);
+                }
+                let answer = near(shared, request).await?;
+                let document = serde_json::from_slice::<Value>(&answer).ok();
+                answered(document.as_ref(), "SecretAccessKey", "Token")
+            }
+            Source::Machine { url } => machine(url, shared).await,
+        }
+    })
+}
+
+/// IMDSv2: a session first, then the role's name, then its keys.
+async fn machine(url: &str, shared: &Shared) -> Result<Keys, CloudError> {
+    let session = Request::put(format!("{url}/latest/api/token"))
+        .header("x-aws-ec2-metadata-token-ttl-seconds", "300");
+    let session = text(&near(shared, session).await?)?;
+    let list = format!("{url}/latest/meta-data/iam/security-credentials/");
+    let header = "x-aws-ec2-metadata-token";
+    let roles = text(&near(shared, Request::get(&list).header(header, &session)).await?)?;
+    let role = roles.lines().next().unwrap_or_default().trim();
+    if role.is_empty() {
+        return Err(unusable("the machine", "has no role"));
+    }
+    let one = format!("{list}{}", crate::aws::client::encode(role));
+    let answer = near(shared, Request::get(one).header(header, &session)).await?;
+    let document = serde_json::from_slice::<Value>(&answer).ok();
+    answered(document.as_ref(), "SecretAccessKey", "Token")
+}
+
+/// Asks a service on this machine or link.
+async fn near(shared: &Shared, request: http::request::Builder) -> Result<Bytes, CloudError> {
+    let request = request
+        .body(Bytes::new())
+        .map_err(|_| unusable("the surroundings' identity", "cannot be asked for"))?;
+    let request = &request;
+    transport::call(&shared.budget, Kind::Read, NEAR, || {
+        Box::pin(once(shared, request))
+    })
+    .await
+}
+
+async fn once(shared: &Shared, request: &Request<Bytes>) -> Result<Bytes, CloudError> {
+    let answer = shared.http.send(request.clone()).await;
+    let answer = answer.map_err(|failure| failure.told(Kind::Read))?;
+    let status = answer.status;
+    if status.is_success() {
+        return Ok(answer.body);
+    }
+    let class = match status.as_u16() {
+        429 => Class::Throttled,
+        500..=599 => Class::Unavailable,
+        _ => Class::Credentials,
+    };
+    Err(CloudError {
+        class,
+        code: format!("http-{}", status.as_u16()),
+        message: format!("the surroundings give no identity: {status}"),
+        retry_after: answer.retry_after(),
+    })
+}
+
+fn text(bytes: &[u8]) -> Result<String, CloudError> {
+    String::from_utf8(bytes.to_vec()).map_err(|_| unreadable("no text"))
+}
+
+/// A token from a file, of a bounded size.
+async fn read(file: &Path, name: &str) -> Result<String, CloudError> {
+    use tokio::io::AsyncReadExt;
+    let cannot = |error: std::io::Error| unusable(name, &format!("cannot be read: {error}"));
+    let open = tokio::fs::File::open(file).await.map_err(cannot)?;
+    let mut content = String::new();
+    let read = open.take(LARGEST).read_to_string(&mut content).await;
+    read.map_err(cannot)?;
+    let content = content.trim();
+    if content.is_empty() {
+        return Err(unusable(name, "is empty"));
+    }
+    Ok(content.to_owned())
+}
+
+/// Keys out of an answer.
+fn answered(document: Option<&Value>, secret: &str, token: &str) -> Result<Keys, CloudError> {
+    let text = |field: &str| {
+        document?
+            .get(field)?
+            .as_str()
+            .filter(|text| !text.is_empty())
+    };
+    let (Some(id), Some(key), Some(session)) = (text("AccessKeyId"), text(secret), text(token))
+    else {
+        return Err(unreadable("no keys in it"));
+    };
+    let expires = text("Expiration").map(str::parse).transpose();
+    Ok(Keys {
+        id: id.to_owned(),
+        secret: Secret::new(key),
+        token: Some(Secret::new(session)),
+        expires: expires.map_err(|_| unreadable("no end of the keys"))?,
+    })
+}

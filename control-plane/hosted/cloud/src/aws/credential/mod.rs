@@ -1,0 +1,66 @@
+//! Who asks AWS: the forms of credentials, and the keys that come of them.
+
+mod fetch;
+mod source;
+
+use std::sync::Arc;
+
+use evenkeel_hosted::provider::CloudError;
+use jiff::{SignedDuration, Timestamp};
+use parking_lot::Mutex;
+
+pub use self::source::Source;
+use super::{Keys, client::Shared};
+
+/// Temporary keys are renewed so long before their end.
+const EARLY: SignedDuration = SignedDuration::from_mins(5);
+
+/// A source with the keys that it gave last.
+#[derive(Debug)]
+pub struct Credential {
+    source: Source,
+    last: Mutex<Option<Arc<Keys>>>,
+}
+
+impl Credential {
+    /// Nothing is fetched before the first request.
+    pub fn new(source: Source) -> Self {
+        Self {
+            source,
+            last: Mutex::new(None),
+        }
+    }
+
+    /// Temporary keys that were refused may have been taken back: the next ones are new. False: there are no others.
+    pub(super) fn forget(&self, refused: &Arc<Keys>) -> bool {
+        let mut last = self.last.lock();
+        if last.as_ref().is_some_and(|last| Arc::ptr_eq(last, refused)) {
+            *last = None;
+        }
+        refused.expires.is_some()
+    }
+
+    /// Keys that are good now. Two that ask at once may both fetch: no lock is held while that goes on.
+    pub(super) async fn keys(&self, shared: &Shared) -> Result<Arc<Keys>, CloudError> {
+        let now = (shared.clock.0)();
+        let last = self.last.lock().clone();
+        if let Some(keys) = last.filter(|keys| is_good(keys, now)) {
+            return Ok(keys);
+        }
+        let keys = Arc::new(fetch::keys(&self.source, shared).await?);
+        shared.redactor.learn(keys.secret.expose());
+        if let Some(token) = &keys.token {
+            shared.redactor.learn(token.expose());
+        }
+        *self.last.lock() = Some(keys.clone());
+        Ok(keys)
+    }
+}
+
+fn is_good(keys: &Keys, now: Timestamp) -> bool {
+    keys.expires
+        .is_none_or(|end| end.duration_since(now) > EARLY)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,445 @@
+//! Who asks Azure: a client secret, workload identity, or the managed identity of the machine.
+
+use std::{collections::BTreeMap, path::PathBuf};
+
+use bytes::Bytes;
+use evenkeel_hosted::provider::CloudError;
+use http::{Request, header};
+use parking_lot::Mutex;
+
+use super::Place;
+use crate::{
+    Clock,
+    aws::encode,
+    env::Surroundings,
+    oauth,
+    oauth::Token,
+    transport::{Budget, Http, Kind, Redactor, Secret},
+    unreadable, unusable,
+};
+
+/// The metadata service of machines.
+const IMDS: &str = "http://169.254.169.254";
+/// The largest token in a file, in bytes.
+const LARGEST: usize = 64 << 10;
+/// The longest id of a subscription, tenant or client.
+const LONGEST: usize = 64;
+
+/// A form of credential.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// An application with its secret.
+    Client {
+        /// The directory that it is in; `None`: it is asked for.
+        tenant: Option<String>,
+        /// The application's id.
+        client: String,
+        /// Its secret.
+        secret: Secret,
+    },
+    /// A token in a file, which is read each time, for an application (workload identity).
+    Federated {
+        /// The directory.
+        tenant: String,
+        /// The application's id.
+        client: String,
+        /// The file.
+        file: PathBuf,
+    },
+    /// The managed identity of the machine or pod.
+    Machine {
+        /// Which one, where there are several.
+        client: Option<String>,
+        /// `http://169.254.169.254`
+        url: String,
+    },
+}
+
+/// A credential, the subscription that it is for, and the cloud that it names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Identity {
+    /// The subscription.
+    pub subscription: String,
+    /// The name of the cloud; empty: none is named.
+    pub environment: String,
+    /// The form.
+    pub source: Source,
+}
+
+impl Identity {
+    /// From a Secret's data, in Rancher's names or those of Azure's variables; without one, from the surroundings.
+    ///
+    /// | key | meaning |
+    /// |---|---|
+    /// | `azurecredentialConfig-subscriptionId`, `AZURE_SUBSCRIPTION_ID` | the subscription |
+    /// | `azurecredentialConfig-tenantId`, `AZURE_TENANT_ID` | the directory; it may be left out beside a secret |
+    /// | `azurecredentialConfig-clientId`, `AZURE_CLIENT_ID` | the application |
+    /// | `azurecredentialConfig-clientSecret`, `AZURE_CLIENT_SECRET` | its secret |
+    /// | `azurecredentialConfig-environment`, `AZURE_ENVIRONMENT` | the cloud, `AzurePublicCloud` and the like |
+    pub fn new(
+        secret: Option<&BTreeMap<String, Vec<u8>>>,
+        surroundings: &Surroundings,
+    ) -> Result<Self, CloudError> {
+        match secret {
+            Some(data) => Self::of_secret(data),
+            None => Self::ambient(surroundings),
+        }
+    }
+
+    fn of_secret(data: &BTreeMap<String, Vec<u8>>) -> Result<Self, CloudError> {
+        let text = |names: [&str; 2]| {
+            let mut given = names.iter().filter_map(|name| data.get(*name));
+            let text = given.find_map(|value| std::str::from_utf8(value).ok());
+            text.map(str::trim).unwrap_or_default().to_owned()
+        };
+        let needed = |names: [&str; 2]| match text(names) {
+            value if value.is_empty() => Err(unusable(names[1], "is missing")),
+            value => Ok(value),
+        };
+        let tenant = text(["azurecredentialConfig-tenantId", "AZURE_TENANT_ID"]);
+        let tenant = (!tenant.is_empty()).then_some(tenant);
+        let client = needed(["azurecredentialConfig-clientId", "AZURE_CLIENT_ID"])?;
+        let secret = needed(["azurecredentialConfig-clientSecret", "AZURE_CLIENT_SECRET"])?;
+        let subscription = needed([
+            "azurecredentialConfig-subscriptionId",
+            "AZURE_SUBSCRIPTION_ID",
+        ])?;
+        Self {
+            subscription,
+            environment: text(["azurecredentialConfig-environment", "AZURE_ENVIRONMENT"]),
+            source: Source::Client {
+                tenant,
+                client,
+                secret: Secret::new(secret),
+            },
+        }
+        .checked()
+    }
+
+    fn ambient(surroundings: &Surroundings) -> Result<Self, CloudError> {
+        let needed = |name: &str| {
+            let value = surroundings.get(name).map(str::to_owned);
+            value.ok_or_else(|| unusable(name, "is missing"))
+        };
+        let client = surroundings.get("AZURE_CLIENT_ID").map(str::to_owned);
+        let source = if let Some(secret) = surroundings.get("AZURE_CLIENT_SECRET") {
+            Source::Client {
+                tenant: surroundings.get("AZURE_TENANT_ID").map(str::to_owned),
+                client: needed("AZURE_CLIENT_ID")?,
+                secret: Secret::new(secret),
+            }
+        } else if let Some(file) = surroundings.get("AZURE_FEDERATED_TOKEN_FILE") {
+            Source::Federated {
+                tenant: needed("AZURE_TENANT_ID")?,
+                client: needed("AZURE_CLIENT_ID")?,
+                file: file.into(),
+            }
+        } else {
+            let url = surroundings.get("AZURE_POD_IDENTITY_AUTHORITY_HOST");
+            let url = url.unwrap_or(IMDS).trim_end_matches('/').to_owned();
+            Source::Machine { client, url }
+        };
+        Self {
+            subscription: needed("AZURE_SUBSCRIPTION_ID")?,
+            environment: surroundings
+                .get("AZURE_ENVIRONMENT")
+                .unwrap_or_default()
+                .to_owned(),
+            source,
+        }
+        .checked()
+    }
+
+    /// Ids become parts of paths.
+    fn checked(self) -> Result<Self, CloudError> {
+        let (tenant, client) = match &self.source {
+            Source::Client { tenant, client, .. } => (tenant.as_ref(), Some(client)),
+            Source::Federated { tenant, client, .. } => (Some(tenant), Some(client)),
+            Source::Machine { client, .. } => (None, client.as_ref()),
+        };
+        let ids = [
+            ("AZURE_SUBSCRIPTION_ID", Some(&self.subscription)),
+            ("AZURE_TENANT_ID", tenant),
+            ("AZURE_CLIENT_ID", client),
+        ];
+        for (name, id) in ids {
+            if id.is_some_and(|id| !is_id(id)) {
+                return Err(unusable(name, "is no id of Azure's"));
+            }
+        }
+        Ok(self)
+    }
+}
+
+/// A GUID, or a directory's domain.
+fn is_id(id: &str) -> bool {
+    let good = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
+    id.len() <= LONGEST
+        && id.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && id.chars().all(good)
+}
+
+/// A source with the tokens that it gave last, by what they are for.
+pub struct Credential {
+    identity: Identity,
+    clock: Clock,
+    tokens: Mutex<BTreeMap<String, Token>>,
+    tenant: Mutex<Option<String>>,
+}
+
+impl std::fmt::Debug for Credential {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Credential")
+            .field("identity", &self.identity)
+            .finish_non_exhaustive()
+    }
+}
+
+/// What asking for a token needs beside the credential.
+pub(super) struct Way<'a> {
+    pub http: &'a Http,
+    pub budget: &'a Budget,
+    pub redactor: &'a Redactor,
+    pub place: &'a Place,
+}
+
+impl Credential {
+    /// Nothing is fetched before the first request.
+    pub fn new(identity: Identity, clock: Clock) -> Self {
+        Self {
+            identity,
+            clock,
+            tokens: Mutex::default(),
+            tenant: Mutex::default(),
+        }
+    }
+
+    /// The subscription that it is for.
+    pub fn subscription(&self) -> &str {
+        &self.identity.subscription
+    }
+
+    /// The application and its secret, for clusters that act as it; `None`: it is no such credential.
+    pub fn application(&self) -> Option<(&str, &Secret)> {
+        match &self.identity.source {
+            Source::Client { client, secret, .. } => Some((client, secret)),
+            Source::Federated { .. } | Source::Machine { .. } => None,
+        }
+    }
+
+    /// Whether a token is kept for an audience.
+    pub(super) fn has_token(&self, audience: &str) -> bool {
+        let now = (self.clock)();
+        let tokens = self.tokens.lock();
+        tokens
+            .get(audience)
+            .is_some_and(|token| token.good(now).is_some())
+    }
+
+    /// Tokens may have been taken back: the next ones are new.
+    pub(super) fn forget_tokens(&self) {
+        self.tokens.lock().clear();
+    }
+
+    /// A token for an audience that is good now. Two that ask at once may both fetch one.
+    pub(super) async fn token(&self, way: &Way<'_>, audience: &str) -> Result<String, CloudError> {
+        let now = (self.clock)();
+        let last = self.tokens.lock().get(audience).cloned();
+        if let Some(token) = last.as_ref().and_then(|last| last.good(now)) {
+            return Ok(token.to_owned());
+        }
+        let request = match &self.identity.source {
+            Source::Client {
+                tenant,
+                client,
+                secret,
+            } => {
+                way.redactor.learn(secret.expose());
+                let tenant = match tenant {
+                    Some(tenant) => tenant.clone(),
+                    None => self.directory(way).await?,
+                };
+                let proof = format!("client_secret={}", encode(secret.expose()));
+                form(way.place, &tenant, client, audience, &proof)
+            }
+            Source::Federated {
+                tenant,
+                client,
+                file,
+            } => {
+                let unread = |why: &str| unusable("AZURE_FEDERATED_TOKEN_FILE", why);
+                let assertion = tokio::fs::read_to_string(file).await;
+                let assertion = assertion.map_err(|error| unread(&error.to_string()))?;
+                let assertion = assertion.trim();
+                if assertion.is_empty() || assertion.len() > LARGEST {
+                    return Err(unread("holds no token"));
+                }
+                way.redactor.learn(assertion);
+                let kind = encode("urn:ietf:params:oauth:client-assertion-type:jwt-bearer");
+                let proof = format!(
+                    "client_assertion_type={kind}&client_assertion={}",
+                    encode(assertion)
+                );
+                form(way.place, tenant, client, audience, &proof)
+            }
+            Source::Machine { client, url } => {
+                let which = client.as_ref().map(|client| format!("&client_id={client}"));
+                let url = format!(
+                    "{url}/metadata/identity/oauth2/token?api-version=2018-02-01&resource={}{}",
+                    encode(audience),
+                    which.unwrap_or_default()
+                );
+                Request::get(url)
+                    .header("metadata", "true")
+                    .body(Bytes::new())
+            }
+        };
+        let request = request.map_err(|_| unusable("the token", "cannot be asked for"))?;
+        let token = oauth::ask(way.http, way.budget, way.redactor, &request, now).await?;
+        self.tokens
+            .lock()
+            .insert(audience.to_owned(), token.clone());
+        Ok(token.into_text())
+    }
+
+    /// The directory of the subscription, which the Resource Manager tells whoever asks without a token.
+    async fn directory(&self, way: &Way<'_>) -> Result<String, CloudError> {
+        if let Some(known) = self.tenant.lock().clone() {
+            return Ok(known);
+        }
+        let subscription = &self.identity.subscription;
+        let url = format!(
+            "{}/subscriptions/{subscription}?api-version=2022-12-01",
+            way.place.manager
+        );
+        let request = Request::get(url).body(Bytes::new());
+        let request = request.map_err(|_| unreadable("no directory in it"))?;
+        let answer = way.http.send(request).await;
+        let answer = answer.map_err(|failure| failure.told(Kind::Read))?;
+        let said = of_challenge(answer.header("www-authenticate"));
+        let tenant = said
+            .map(str::to_owned)
+            .ok_or_else(|| unusable("AZURE_TENANT_ID", "is missing, and Azure does not tell it"))?;
+        *self.tenant.lock() = Some(tenant.clone());
+        Ok(tenant)
+    }
+}
+
+/// The directory in a challenge; only its id is taken, never the URL that it stands in.
+fn of_challenge(challenge: &str) -> Option<&str> {
+    let (_, rest) = challenge.split_once("authorization_uri=\"")?;
+    let (url, _) = rest.split_once('"')?;
+    let tenant = url.trim_end_matches('/').rsplit('/').next()?;
+    is_id(tenant).then_some(tenant)
+}
+
+fn form(
+    place: &Place,
+    tenant: &str,
+    client: &str,
+    audience: &str,
+    proof: &str,
+) -> http::Result<Request<Bytes>> {
+    let scope = encode(&format!("{audience}/.default"));
+    let body = format!("grant_type=client_credentials&client_id={client}&scope={scope}&{proof}");
+    Request::post(format!("{}/{tenant}/oauth2/v2.0/token", place.authority))
+        .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
+        .body(Bytes::from(body))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pairs(text: &str) -> impl Iterator<Item = (String, String)> + '_ {
+        text.split_whitespace().map(|pair| {
+            let (name, value) = pair.split_once('=').unwrap();
+            (name.to_owned(), value.to_owned())
+        })
+    }
+
+    #[test]
+    fn forms() {
+        let rancher = "azurecredentialConfig-subscriptionId=s azurecredentialConfig-clientId=c azurecredentialConfig-clientSecret=x";
+        let env = "AZURE_SUBSCRIPTION_ID=s AZURE_CLIENT_ID=c AZURE_TENANT_ID=t";
+        let table = [
+            ("Rancher's", Some(rancher.to_owned()), "", "client s None"),
+            (
+                "Azure's names",
+                Some(format!("{env} AZURE_CLIENT_SECRET=x")),
+                "",
+                "client s Some(\"t\")",
+            ),
+            (
+                "no secret",
+                Some(env.to_owned()),
+                "AZURE_CLIENT_SECRET=x",
+                "AZURE_CLIENT_SECRET: is missing",
+            ),
+            (
+                "a path for an id",
+                Some(rancher.replace("=s", "=../s")),
+                "",
+                "AZURE_SUBSCRIPTION_ID: is no id of Azure's",
+            ),
+            (
+                "workload identity",
+                None,
+                "AZURE_SUBSCRIPTION_ID=s AZURE_CLIENT_ID=c AZURE_TENANT_ID=t AZURE_FEDERATED_TOKEN_FILE=/f",
+                "file s /f",
+            ),
+            (
+                "managed identity",
+                None,
+                "AZURE_SUBSCRIPTION_ID=s",
+                "machine s None",
+            ),
+            (
+                "which subscription",
+                None,
+                "",
+                "AZURE_SUBSCRIPTION_ID: is missing",
+            ),
+        ];
+        for (name, secret, variables, want) in table {
+            let data = secret.map(|text| {
+                let pairs = pairs(&text).map(|(name, value)| (name, value.into_bytes()));
+                pairs.collect::<BTreeMap<_, _>>()
+            });
+            let got = Identity::new(data.as_ref(), &Surroundings::new(pairs(variables)));
+            let got = match got {
+                Ok(Identity {
+                    subscription,
+                    source,
+                    ..
+                }) => match source {
+                    Source::Client { tenant, .. } => format!("client {subscription} {tenant:?}"),
+                    Source::Federated { file, .. } => {
+                        format!("file {subscription} {}", file.display())
+                    }
+                    Source::Machine { client, .. } => format!("machine {subscription} {client:?}"),
+                },
+                Err(error) => error.message,
+            };
+            assert_eq!(got, want, "{name}");
+        }
+    }
+
+    #[test]
+    fn the_directory_of_a_challenge() {
+        let table = [
+            (
+                r#"Bearer authorization_uri="https://login.windows.net/72f9-88bf", error="invalid_token""#,
+                Some("72f9-88bf"),
+            ),
+            (
+                r#"Bearer authorization_uri="https://evil.example/a?b""#,
+                None,
+            ),
+            ("Bearer", None),
+        ];
+        for (challenge, want) in table {
+            assert_eq!(of_challenge(challenge), want, "{challenge}");
+        }
+    }
+}

@@ -1,0 +1,238 @@
+//! Clients by cluster: what is shared between those of one credential, and between no others.
+
+use std::{collections::BTreeMap, fmt, sync::Arc};
+
+use evenkeel_hosted::provider::{Cloud, CloudError, Clouds, Target};
+use evenkeel_shared::hosted::Provider;
+use jiff::{SignedDuration, Timestamp};
+use parking_lot::Mutex;
+
+use crate::{
+    Clock,
+    aks::Aks,
+    aws::{Aws, Credential, Endpoints, Shared, credential::Source},
+    azure::{Azure, Identity, Place},
+    eks::{Eks, Memory},
+    env::Surroundings,
+    gke::Gke,
+    google,
+    google::Google,
+    transport::{Http, Limits, Proxy, ProxyError, Trust},
+};
+
+/// What a credential's clients share is dropped when nobody asked for it for so long.
+const UNUSED: SignedDuration = SignedDuration::from_mins(30);
+
+/// The clients of this process.
+pub struct Providers {
+    trust: Trust,
+    proxy: Option<Proxy>,
+    surroundings: Surroundings,
+    clock: Clock,
+    accounts: Mutex<BTreeMap<Key, Account>>,
+}
+
+/// A credential in a place: a Secret that changes makes another one, so that nothing of the old is used again.
+type Key = (Provider, String, Option<BTreeMap<String, Vec<u8>>>);
+
+struct Account {
+    shared: Common,
+    used: Timestamp,
+}
+
+/// What the clients of one credential share.
+#[derive(Clone)]
+enum Common {
+    Aws(Aws, Arc<Memory>),
+    Google(Google),
+    Azure(Azure),
+}
+
+impl fmt::Debug for Providers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Providers")
+            .field("proxy", &self.proxy)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Providers {
+    /// Clients that trust these roots and go by these surroundings: end points, ambient identities, and the proxy of
+    /// `HTTPS_PROXY` and `NO_PROXY`.
+    pub fn new(trust: Trust, surroundings: Surroundings, clock: Clock) -> Result<Self, ProxyError> {
+        let either = |names: [&str; 2]| names.into_iter().find_map(|name| surroundings.get(name));
+        let direct = either(["NO_PROXY", "no_proxy"]).unwrap_or_default();
+        let proxy = either(["HTTPS_PROXY", "https_proxy"]);
+        let proxy = proxy.map(|url| Proxy::new(url, direct)).transpose()?;
+        Ok(Self {
+            trust,
+            proxy,
+            surroundings,
+            clock,
+            accounts: Mutex::default(),
+        })
+    }
+
+    /// What the clients of a target's credential share; `make` makes it.
+    fn common(
+        &self,
+        target: &Target,
+        make: impl FnOnce(Http) -> Result<Common, CloudError>,
+    ) -> Result<Common, CloudError> {
+        let now = (self.clock)();
+        let key = (target.provider, place(target), target.credential.clone());
+        {
+            let mut accounts = self.accounts.lock();
+            accounts.retain(|_, account| now.duration_since(account.used) < UNUSED);
+            if let Some(account) = accounts.get_mut(&key) {
+                account.used = now;
+                return Ok(account.shared.clone());
+            }
+        }
+        let http = Http::new(&self.trust, self.proxy.as_ref(), Limits::default());
+        let shared = make(http)?;
+        let account = Account {
+            shared: shared.clone(),
+            used: now,
+        };
+        self.accounts.lock().insert(key, account);
+        Ok(shared)
+    }
+
+    fn aws(&self, target: &Target, http: Http) -> Result<Common, CloudError> {
+        let region = target.provider.location(&target.config);
+        let endpoints = Endpoints::new(region, &self.surroundings)?;
+        let source = Source::new(target.credential.as_ref(), &self.surroundings)?;
+        let shared = Shared::new(http, endpoints, self.clock.clone());
+        Ok(Common::Aws(
+            Aws::new(shared, Credential::new(source)),
+            Arc::default(),
+        ))
+    }
+
+    fn google(&self, target: &Target, http: Http) -> Result<Common, CloudError> {
+        let source = google::Source::new(target.credential.as_ref(), &self.surroundings)?;
+        let google = Google::new(http, &self.surroundings, source, self.clock.clone())?;
+        Ok(Common::Google(google))
+    }
+
+    fn azure(&self, target: &Target, http: Http) -> Result<Common, CloudError> {
+        let identity = Identity::new(target.credential.as_ref(), &self.surroundings)?;
+        let place = Place::new(&target.config, &identity.environment, &self.surroundings)?;
+        let azure = Azure::new(http, place, identity, self.clock.clone());
+        Ok(Common::Azure(azure))
+    }
+}
+
+/// Where a target is: its location, and the URLs of its cloud where the config names them.
+fn place(target: &Target) -> String {
+    let mut place = target.provider.location(&target.config).to_owned();
+    if target.provider == Provider::Aks {
+        for field in ["baseUrl", "authBaseUrl"] {
+            place.push(' ');
+            place.push_str(target.config[field].as_str().unwrap_or_default());
+        }
+    }
+    place
+}
+
+impl Clouds for Providers {
+    fn connect(&self, target: &Target) -> Result<Box<dyn Cloud>, CloudError> {
+        let config = target.config.clone();
+        let common = match target.provider {
+            Provider::Eks => self.common(target, |http| self.aws(target, http))?,
+            Provider::Gke => self.common(target, |http| self.google(target, http))?,
+            Provider::Aks => self.common(target, |http| self.azure(target, http))?,
+        };
+        Ok(match common {
+            Common::Aws(aws, memory) => Box::new(Eks::new(aws, memory, config)?),
+            Common::Google(google) => Box::new(Gke::new(google, config)?),
+            Common::Azure(azure) => Box::new(Aks::new(azure, config)?),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn target(region: &str, key: &str) -> Target {
+        let data = [
+            ("AWS_ACCESS_KEY_ID", "AKIA"),
+            ("AWS_SECRET_ACCESS_KEY", key),
+        ];
+        let data = data.map(|(name, value)| (name.to_owned(), value.as_bytes().to_vec()));
+        Target {
+            provider: Provider::Eks,
+            config: json!({"displayName": "c", "region": region}),
+            credential: Some(BTreeMap::from(data)),
+        }
+    }
+
+    fn azure(base: &str, subscription: &str) -> Target {
+        let data = [
+            ("AZURE_SUBSCRIPTION_ID", subscription),
+            ("AZURE_CLIENT_ID", "c"),
+            ("AZURE_CLIENT_SECRET", "marked"),
+        ];
+        let data = data.map(|(name, value)| (name.to_owned(), value.as_bytes().to_vec()));
+        Target {
+            provider: Provider::Aks,
+            config: json!({"clusterName": "c", "resourceGroup": "../g", "resourceLocation": "westeurope", "baseUrl": base}),
+            credential: Some(BTreeMap::from(data)),
+        }
+    }
+
+    #[test]
+    fn what_is_shared_is_of_one_credential_and_goes_when_unused() {
+        let now = Arc::new(Mutex::new(
+            "2026-01-01T00:00:00Z".parse::<Timestamp>().unwrap(),
+        ));
+        let clock = now.clone();
+        let trust = Trust::new(None).unwrap();
+        let clouds = Providers::new(
+            trust,
+            Surroundings::default(),
+            Arc::new(move || *clock.lock()),
+        );
+        let clouds = clouds.unwrap();
+        let table = [
+            ("00:00:00", target("eu-west-1", "one"), 1),
+            ("00:01:00", target("eu-west-1", "one"), 1),
+            ("00:02:00", target("eu-west-1", "two"), 2),
+            ("00:03:00", target("eu-west-2", "two"), 3),
+            ("00:31:30", target("eu-west-2", "two"), 2),
+        ];
+        for (time, target, want) in table {
+            *now.lock() = format!("2026-01-01T{time}Z").parse().unwrap();
+            clouds.connect(&target).map(drop).unwrap();
+            assert_eq!(clouds.accounts.lock().len(), want, "{time}");
+        }
+    }
+
+    #[test]
+    fn what_cannot_be_connected_to() {
+        let trust = Trust::new(None).unwrap();
+        let now = "2026-01-01T00:00:00Z".parse::<Timestamp>().unwrap();
+        let clouds = Providers::new(trust, Surroundings::default(), Arc::new(move || now)).unwrap();
+        let mut nameless = target("eu-west-1", "k");
+        nameless.config["displayName"] = json!("");
+        let table = [
+            (target("evil.example/", "k"), "region: "),
+            (target("eu-west-1", ""), "AWS_SECRET_ACCESS_KEY: "),
+            (nameless, "displayName: "),
+            (
+                azure("https://management.azure.com", "s"),
+                "resourceGroup: ",
+            ),
+            (azure("https://evil.example", "s"), "baseUrl: "),
+            (azure("", "a/b"), "AZURE_SUBSCRIPTION_ID: "),
+        ];
+        for (target, want) in table {
+            let error = clouds.connect(&target).map(drop).expect_err(want);
+            assert!(error.message.starts_with(want), "{want} {error}");
+        }
+    }
+}

@@ -1,0 +1,215 @@
+//! What became of a request whose answer was lost.
+//!
+//! EKS tells nobody the token of a request. What is there now is compared with what was asked for; where it is not so, a
+//! running update that asks for the same is ours. Only a version of a launch template tells the token that it was made with.
+
+use evenkeel_hosted::{
+    change::Step,
+    merge,
+    operation::Operation,
+    provider::{CloudError, Found},
+};
+use evenkeel_shared::hosted::Provider;
+use serde_json::Value;
+
+use super::{Eks, start::BY_STATE, template_settings::with_template};
+
+impl Eks {
+    pub(super) async fn found(
+        &self,
+        operation: &Operation,
+        token: &str,
+    ) -> Result<Found, CloudError> {
+        let by_state = Found::Running(BY_STATE.into());
+        Ok(match operation {
+            Operation::CreateCluster { .. } => match self.cluster().await? {
+                Some(_) => by_state,
+                None => Found::Nothing,
+            },
+            Operation::CreatePool { name, .. } => match self.group(name).await? {
+                Some(group) => Found::Running(with_template(BY_STATE, self.kept(&group))),
+                None => Found::Nothing,
+            },
+            Operation::DeleteCluster => gone(self.cluster().await?.as_ref()),
+            Operation::DeletePool { name } => {
+                let group = self.group(name).await?;
+                match gone(group.as_ref()) {
+                    Found::Running(id) => {
+                        let template = group.as_ref().and_then(|group| self.kept(group));
+                        Found::Running(with_template(&id, template))
+                    }
+                    found => found,
+                }
+            }
+            Operation::UpdatePool { name, call, .. } if call == "launchTemplate" => {
+                self.moved(name, token).await?
+            }
+            Operation::UpdateCluster { call, changes } if call == "ebsCSIDriver" => {
+                let wanted = changes
+                    .iter()
+                    .any(|change| change.to == Some(Value::Bool(true)));
+                match (self.ebs().await?.as_deref(), wanted) {
+                    (Some("DELETING") | None, true) | (Some("ACTIVE" | "DEGRADED"), false) => {
+                        Found::Nothing
+                    }
+                    (None, false) => Found::Done,
+                    _ => by_state,
+                }
+            }
+            Operation::Upgrade { .. }
+            | Operation::UpdateCluster { .. }
+            | Operation::UpdatePool { .. } => self.update_of(operation).await?,
+        })
+    }
+
+    async fn update_of(&self, operation: &Operation) -> Result<Found, CloudError> {
+        let running = self.updates(operation.pool()).await?;
+        let ours = running.iter().find(|update| asks_for(update, operation));
+        if let Some(id) = ours.and_then(|update| update["id"].as_str()) {
+            return Ok(Found::Running(id.to_owned()));
+        }
+        let Some(seen) = self.seen().await? else {
+            return Ok(Found::Nothing);
+        };
+        Ok(
+            if merge::is_shown(Provider::Eks, operation, &seen.upstream) {
+                Found::Done
+            } else {
+                Found::Nothing
+            },
+        )
+    }
+}
+
+fn gone(it: Option<&Value>) -> Found {
+    match it.map(|it| it["status"].as_str().unwrap_or_default()) {
+        None => Found::Done,
+        Some("DELETING") => Found::Running(BY_STATE.into()),
+        Some(_) => Found::Nothing,
+    }
+}
+
+/// Whether an update asks for what an operation asks for: it is of its kind and names its values. One of the same kind
+/// with other values is another's.
+fn asks_for(update: &Value, operation: &Operation) -> bool {
+    let kind = update["type"].as_str().unwrap_or_default();
+    let is_of_kind = match operation {
+        Operation::Upgrade { .. } => kind == "VersionUpdate",
+        Operation::UpdateCluster { call, .. } => match call.as_str() {
+            "endpointAccess" | "publicAccessSources" => {
+                matches!(kind, "EndpointAccessUpdate" | "VpcConfigUpdate")
+            }
+            "logging" => kind == "LoggingUpdate",
+            "upgradePolicy" => kind == "UpgradePolicyUpdate",
+            _ => false,
+        },
+        Operation::UpdatePool { call, .. } if call == "poolVersion" => kind == "VersionUpdate",
+        Operation::UpdatePool { .. } => kind == "ConfigUpdate",
+        _ => false,
+    };
+    let parameters = update["params"].as_array().into_iter().flatten();
+    let values = parameters.filter_map(|parameter| parameter["value"].as_str());
+    let values = values.collect::<Vec<_>>();
+    is_of_kind
+        && wanted(operation)
+            .iter()
+            .all(|text| values.iter().any(|value| value.contains(text.as_str())))
+}
+
+/// The texts that an update's parameters hold when it is this operation's.
+fn wanted(operation: &Operation) -> Vec<String> {
+    let mut texts = Vec::new();
+    if let Operation::Upgrade { version } = operation {
+        texts.push(version.clone());
+    }
+    for change in operation.changes() {
+        if let Some(Step::Key(key)) = change.path.0.last() {
+            texts.push(key.clone());
+        }
+        collect(change.to.as_ref().unwrap_or(&Value::Null), &mut texts);
+    }
+    texts
+}
+
+fn collect(value: &Value, texts: &mut Vec<String>) {
+    match value {
+        Value::Null => {}
+        Value::String(text) => texts.push(text.clone()),
+        Value::Array(list) => list.iter().for_each(|value| collect(value, texts)),
+        Value::Object(map) => map.values().for_each(|value| collect(value, texts)),
+        other => texts.push(other.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use evenkeel_hosted::change::{Change, Path};
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn whose_updates() {
+        let update = |kind: &str, value: &str| json!({"type": kind, "params": [{"type": "X", "value": value}]});
+        let change = |path: Path, to: Value| Change { path, to: Some(to) };
+        let field = |name: &str| Path::default().field(name);
+        let in_group = |name: &str| Path::default().field("nodeGroups").key("g").field(name);
+        let cluster = |call: &str, change: Change| Operation::UpdateCluster {
+            call: call.into(),
+            changes: vec![change],
+        };
+        let pool = |call: &str, change: Change| Operation::UpdatePool {
+            name: "g".into(),
+            call: call.into(),
+            changes: vec![change],
+        };
+        let upgrade = Operation::Upgrade {
+            version: "1.34".into(),
+        };
+        let logging = cluster("logging", change(field("loggingTypes"), json!(["api"])));
+        let labels = pool(
+            "labels",
+            change(in_group("labels").key("team"), json!("red")),
+        );
+        let version = pool("poolVersion", change(in_group("version"), json!("1.34")));
+        let sizes = pool("scaling", change(in_group("maxSize"), json!(4)));
+        let table = [
+            (update("VersionUpdate", "1.34"), &upgrade, true),
+            (update("VersionUpdate", "1.35"), &upgrade, false),
+            (
+                update(
+                    "LoggingUpdate",
+                    r#"{"clusterLogging":[{"types":["api"],"enabled":true}]}"#,
+                ),
+                &logging,
+                true,
+            ),
+            (
+                update(
+                    "LoggingUpdate",
+                    r#"{"clusterLogging":[{"types":["audit"],"enabled":true}]}"#,
+                ),
+                &logging,
+                false,
+            ),
+            (update("EndpointAccessUpdate", "api"), &logging, false),
+            (update("ConfigUpdate", r#"{"team":"red"}"#), &labels, true),
+            (update("ConfigUpdate", r#"{"team":"blue"}"#), &labels, false),
+            (update("VersionUpdate", r#"{"team":"red"}"#), &labels, false),
+            (update("VersionUpdate", "1.34"), &version, true),
+            (update("ConfigUpdate", "4"), &sizes, true),
+            (update("ConfigUpdate", "5"), &sizes, false),
+        ];
+        for (update, operation, want) in table {
+            assert_eq!(asks_for(&update, operation), want, "{update} {operation:?}");
+        }
+    }
+
+    #[test]
+    fn deletions() {
+        let state = |status: &str| gone(Some(&json!({"status": status})));
+        assert_eq!(gone(None), Found::Done);
+        assert_eq!(state("DELETING"), Found::Running(BY_STATE.into()));
+        assert_eq!(state("ACTIVE"), Found::Nothing);
+    }
+}

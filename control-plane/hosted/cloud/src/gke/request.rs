@@ -1,0 +1,462 @@
+//! What operations send. A call that replaces a whole object gets all of it: what is left out there would go.
+
+use evenkeel_hosted::{merge, operation::Operation, provider::CloudError};
+use evenkeel_shared::hosted::Provider;
+use http::Method;
+use serde_json::{Map, Value, json};
+
+use crate::{
+    document::{marked, or},
+    invalid,
+    transport::Call,
+};
+
+/// What requests are made from.
+#[derive(Clone, Copy, Debug)]
+pub struct From<'a> {
+    /// `/v1/projects/p/locations/l`
+    pub parent: &'a str,
+    /// The cluster's name.
+    pub name: &'a str,
+    /// The cluster as it was seen, in the shape of the config; null: there is none.
+    pub upstream: &'a Value,
+    /// GKE's own document; null: there is none.
+    pub raw: &'a Value,
+}
+
+/// The request of an operation.
+pub fn call(from: From<'_>, operation: &Operation) -> Result<Call, CloudError> {
+    let cluster = format!("{}/clusters/{}", from.parent, from.name);
+    // The config's shape of what is to be there when it is done.
+    let after = merge::settle(Provider::Gke, from.upstream, operation);
+    match operation {
+        Operation::CreateCluster { config } => {
+            let cluster = create(from.name, config)?;
+            Ok(post(
+                "clusters.create",
+                format!("{}/clusters", from.parent),
+                json!({"cluster": cluster}),
+            ))
+        }
+        Operation::DeleteCluster => Ok(delete("clusters.delete", cluster)),
+        Operation::Upgrade { version } => Ok(update(
+            from,
+            &cluster,
+            json!({"desiredMasterVersion": version}),
+        )),
+        Operation::UpdateCluster { call, .. } => {
+            of_cluster(from, &cluster, call, &after, operation)
+        }
+        Operation::CreatePool { name, config } => {
+            let pool = pool(name, config);
+            Ok(post(
+                "clusters.update",
+                format!("{cluster}/nodePools"),
+                json!({"nodePool": pool}),
+            ))
+        }
+        Operation::DeletePool { name } => Ok(delete(
+            "clusters.update",
+            format!("{cluster}/nodePools/{name}"),
+        )),
+        Operation::UpdatePool { name, call, .. } => {
+            let pools = after["nodePools"].as_array().into_iter().flatten();
+            let after = pools.clone().find(|pool| pool["name"] == **name);
+            let after = after
+                .ok_or_else(|| invalid(&format!("nodePools[{name}]"), "there is no such pool"))?;
+            of_pool(
+                from,
+                &format!("{cluster}/nodePools/{name}"),
+                name,
+                call,
+                after,
+                operation,
+            )
+        }
+    }
+}
+
+fn post(action: &'static str, path: String, body: Value) -> Call {
+    Call {
+        action,
+        method: Method::POST,
+        path,
+        body: Some(body),
+    }
+}
+
+fn delete(action: &'static str, path: String) -> Call {
+    Call {
+        action,
+        method: Method::DELETE,
+        path,
+        body: None,
+    }
+}
+
+/// An update of the cluster, on the condition that nobody else made one.
+fn update(from: From<'_>, cluster: &str, mut update: Value) -> Call {
+    if !from.raw["etag"].is_null() {
+        update["etag"] = from.raw["etag"].clone();
+    }
+    let body = Some(json!({"update": update}));
+    Call {
+        action: "clusters.update",
+        method: Method::PUT,
+        path: cluster.to_owned(),
+        body,
+    }
+}
+
+fn of_cluster(
+    from: From<'_>,
+    cluster: &str,
+    call: &str,
+    after: &Value,
+    operation: &Operation,
+) -> Result<Call, CloudError> {
+    let update = |body: Value| Ok(update(from, cluster, body));
+    match call {
+        "labels" => {
+            let fingerprint = or(&from.raw["labelFingerprint"], json!(""));
+            let labels = marked(after["labels"].clone(), &from.raw["resourceLabels"]);
+            let body = json!({"resourceLabels": labels, "labelFingerprint": fingerprint});
+            Ok(post(
+                "clusters.update",
+                format!("{cluster}:setResourceLabels"),
+                body,
+            ))
+        }
+        "addons" => {
+            let mut addons = Map::new();
+            for change in operation.changes() {
+                let at = change.path.to_string();
+                let name = at.rsplit('.').next().unwrap_or_default().to_owned();
+                let is_off = change.to.as_ref() == Some(&Value::Bool(false));
+                addons.insert(name, json!({"disabled": is_off}));
+            }
+            update(json!({"desiredAddonsConfig": addons}))
+        }
+        "observability" => {
+            // To name a service again takes back what somebody chose of its parts.
+            let mut body = json!({});
+            for (field, kind, member) in [
+                ("loggingService", "logging", "desiredLoggingService"),
+                (
+                    "monitoringService",
+                    "monitoring",
+                    "desiredMonitoringService",
+                ),
+            ] {
+                let service = service(&after[field], kind);
+                if from.raw[field] != service {
+                    body[member] = service;
+                }
+            }
+            update(body)
+        }
+        "networkPolicy" => {
+            let enabled = after["networkPolicyEnabled"] == true;
+            let mut policy = json!({"enabled": enabled});
+            if enabled {
+                policy["provider"] = "CALICO".into();
+            }
+            let path = format!("{cluster}:setNetworkPolicy");
+            Ok(post(
+                "clusters.update",
+                path,
+                json!({"networkPolicy": policy}),
+            ))
+        }
+        "authorizedNetworks" => {
+            let networks = networks(
+                &from.raw["masterAuthorizedNetworksConfig"],
+                &after["masterAuthorizedNetworks"],
+            );
+            update(json!({"desiredMasterAuthorizedNetworksConfig": networks}))
+        }
+        "locations" => update(json!({"desiredLocations": after["locations"]})),
+        "releaseChannel" => {
+            update(json!({"desiredReleaseChannel": {"channel": after["releaseChannel"]}}))
+        }
+        "maintenance" => {
+            let mut policy = or(&from.raw["maintenancePolicy"], json!({}));
+            let start = after["maintenanceWindow"].as_str().unwrap_or_default();
+            let mut window = or(&policy["window"], json!({}));
+            if let Some(window) = window.as_object_mut() {
+                window.remove("dailyMaintenanceWindow");
+                if !start.is_empty() {
+                    // One kind of window excludes the other.
+                    window.remove("recurringWindow");
+                    window.insert("dailyMaintenanceWindow".into(), json!({"startTime": start}));
+                }
+            }
+            policy["window"] = window;
+            let path = format!("{cluster}:setMaintenancePolicy");
+            Ok(post(
+                "clusters.update",
+                path,
+                json!({"maintenancePolicy": policy}),
+            ))
+        }
+        other => Err(invalid(other, "cannot be changed in GKE")),
+    }
+}
+
+fn of_pool(
+    from: From<'_>,
+    path: &str,
+    name: &str,
+    call: &str,
+    after: &Value,
+    operation: &Operation,
+) -> Result<Call, CloudError> {
+    let find = |cluster: &Value| {
+        let mut pools = cluster["nodePools"].as_array().into_iter().flatten();
+        pools.find(|pool| pool["name"] == *name).cloned()
+    };
+    let raw = find(from.raw);
+    let before = find(from.upstream).unwrap_or_default();
+    let laid = |field: &str| {
+        let raw = raw.as_ref().map_or(&Value::Null, |raw| &raw[field]);
+        over(raw, &before[field], &after[field])
+    };
+    let update = |mut body: Value| {
+        let etag = raw.as_ref().map(|raw| &raw["etag"]);
+        if let Some(etag) = etag.filter(|etag| !etag.is_null()) {
+            body["etag"] = etag.clone();
+        }
+        let path = path.to_owned();
+        Ok(Call {
+            action: "clusters.update",
+            method: Method::PUT,
+            path,
+            body: Some(body),
+        })
+    };
+    let changed = |field: &str| {
+        let begin = format!("nodePools[{name}].{field}");
+        operation
+            .changes()
+            .iter()
+            .any(|change| change.path.to_string().starts_with(&begin))
+    };
+    match call {
+        "poolSize" => Ok(post(
+            "clusters.update",
+            format!("{path}:setSize"),
+            json!({"nodeCount": after["initialNodeCount"]}),
+        )),
+        "poolAutoscaling" => Ok(post(
+            "clusters.update",
+            format!("{path}:setAutoscaling"),
+            json!({"autoscaling": bounded(laid("autoscaling"))}),
+        )),
+        "poolManagement" => Ok(post(
+            "clusters.update",
+            format!("{path}:setManagement"),
+            json!({"management": laid("management")}),
+        )),
+        "poolLocations" => update(json!({"locations": after["locations"]})),
+        "poolUpgradeSettings" => update(json!({"upgradeSettings": laid("upgradeSettings")})),
+        "poolVersion" => {
+            let mut body = json!({});
+            if changed("version") {
+                body["nodeVersion"] = after["version"].clone();
+            }
+            if changed("config.imageType") {
+                body["imageType"] = after["config"]["imageType"].clone();
+            }
+            update(body)
+        }
+        "poolConfig" => {
+            let mut body = json!({});
+            for field in ["labels", "tags", "taints"] {
+                if changed(&format!("config.{field}")) {
+                    body[field] = json!({field: after["config"][field]});
+                }
+            }
+            update(body)
+        }
+        other => Err(invalid(
+            &format!("nodePools[{name}]"),
+            &format!("{other} cannot be changed in GKE"),
+        )),
+    }
+}
+
+/// What changes of an object, put over all that GKE has of it.
+fn over(raw: &Value, before: &Value, after: &Value) -> Value {
+    let mut whole = or(raw, json!({}));
+    let members = after.as_object().into_iter().flatten();
+    for (name, value) in members.filter(|(name, value)| before[name.as_str()] != **value) {
+        whole[name] = value.clone();
+    }
+    whole
+}
+
+/// Bounds for each zone and bounds for all of them together exclude each other: those that are modelled win.
+fn bounded(mut scaling: Value) -> Value {
+    let most = scaling["maxNodeCount"].as_i64().unwrap_or_default();
+    if most > 0
+        && let Some(members) = scaling.as_object_mut()
+    {
+        members.retain(|name, _| !name.starts_with("total"));
+    }
+    scaling
+}
+
+/// A service of logs or metrics; empty is Kubernetes' own.
+fn service(value: &Value, kind: &str) -> Value {
+    match value.as_str() {
+        None | Some("") => format!("{kind}.googleapis.com/kubernetes").into(),
+        Some(service) => service.into(),
+    }
+}
+
+/// Who reaches the API server: members of GKE's document that are not modelled are kept.
+fn networks(raw: &Value, after: &Value) -> Value {
+    let mut networks = or(raw, json!({}));
+    let enabled = after["enabled"] == true;
+    networks["enabled"] = enabled.into();
+    let blocks = if enabled {
+        or(&after["cidrBlocks"], json!([]))
+    } else {
+        json!([])
+    };
+    networks["cidrBlocks"] = blocks;
+    networks
+}
+
+fn create(name: &str, config: &Value) -> Result<Value, CloudError> {
+    let mut cluster = json!({"name": name});
+    let copied = [
+        ("description", "description"),
+        ("labels", "resourceLabels"),
+        ("kubernetesVersion", "initialClusterVersion"),
+        ("clusterIpv4Cidr", "clusterIpv4Cidr"),
+        ("enableKubernetesAlpha", "enableKubernetesAlpha"),
+        ("network", "network"),
+        ("subnetwork", "subnetwork"),
+        ("locations", "locations"),
+        ("privateClusterConfig", "privateClusterConfig"),
+        ("ipAllocationPolicy", "ipAllocationPolicy"),
+    ];
+    for (from, to) in copied {
+        if let Some(value) = filled(config, from) {
+            cluster[to] = value.clone();
+        }
+    }
+    for (field, kind) in [
+        ("loggingService", "logging"),
+        ("monitoringService", "monitoring"),
+    ] {
+        if !config[field].is_null() {
+            cluster[field] = service(&config[field], kind);
+        }
+    }
+    if let Some(addons) = config["clusterAddons"].as_object() {
+        let given = addons.iter().filter(|(_, on)| on.is_boolean());
+        let addons = given.map(|(name, on)| (name.clone(), json!({"disabled": *on == false})));
+        cluster["addonsConfig"] = addons.collect::<Map<_, _>>().into();
+    }
+    if config["networkPolicyEnabled"] == true {
+        cluster["networkPolicy"] = json!({"enabled": true, "provider": "CALICO"});
+    }
+    if let Some(networks) = filled(config, "masterAuthorizedNetworks") {
+        cluster["masterAuthorizedNetworksConfig"] = networks.clone();
+    }
+    if let Some(start) = filled(config, "maintenanceWindow") {
+        cluster["maintenancePolicy"] =
+            json!({"window": {"dailyMaintenanceWindow": {"startTime": start}}});
+    }
+    if let Some(channel) = filled(config, "releaseChannel") {
+        cluster["releaseChannel"] = json!({"channel": channel});
+    }
+    if let Some(key) = filled(config, "customerManagedEncryptionKey") {
+        let part = |field: &str| key[field].as_str().filter(|part| !part.is_empty());
+        let (Some(ring), Some(name)) = (part("ringName"), part("keyName")) else {
+            return Err(invalid(
+                "customerManagedEncryptionKey",
+                "needs keyName and ringName",
+            ));
+        };
+        let project = config["projectID"].as_str().unwrap_or_default();
+        let region = region(config);
+        let key =
+            format!("projects/{project}/locations/{region}/keyRings/{ring}/cryptoKeys/{name}");
+        cluster["databaseEncryption"] = json!({"state": "ENCRYPTED", "keyName": key});
+    }
+    let pools = config["nodePools"]
+        .as_array()
+        .map(Vec::as_slice)
+        .unwrap_or_default();
+    if config["autopilotConfig"]["enabled"] == true {
+        if !pools.is_empty() {
+            return Err(invalid("nodePools", "an Autopilot cluster makes its own"));
+        }
+        cluster["autopilot"] = json!({"enabled": true});
+    } else {
+        if pools.is_empty() {
+            return Err(invalid("nodePools", "a new cluster needs at least one"));
+        }
+        let pools = pools
+            .iter()
+            .map(|config| pool(config["name"].as_str().unwrap_or_default(), config));
+        cluster["nodePools"] = pools.collect();
+    }
+    Ok(cluster)
+}
+
+/// The region of a config's place: a zone is a region with a letter.
+fn region(config: &Value) -> &str {
+    if let Some(region) = config["region"]
+        .as_str()
+        .filter(|region| !region.is_empty())
+    {
+        return region;
+    }
+    let zone = config["zone"].as_str().unwrap_or_default();
+    zone.rsplit_once('-').map_or(zone, |(region, _)| region)
+}
+
+/// A pool out of its config; what is left out is GKE's to choose.
+fn pool(name: &str, config: &Value) -> Value {
+    let mut pool = json!({"name": name});
+    for field in [
+        "version",
+        "initialNodeCount",
+        "autoscaling",
+        "management",
+        "locations",
+        "upgradeSettings",
+    ] {
+        if let Some(value) = filled(config, field) {
+            pool[field] = value.clone();
+        }
+    }
+    if let Some(pods) = config["maxPodsConstraint"].as_i64() {
+        pool["maxPodsConstraint"] = json!({"maxPodsPerNode": pods.to_string()});
+    }
+    if let Some(machines) = config["config"].as_object() {
+        let machines = machines
+            .iter()
+            .filter(|(field, _)| filled(&config["config"], field).is_some());
+        let machines = machines.map(|(field, value)| (field.clone(), value.clone()));
+        pool["config"] = machines.collect::<Map<_, _>>().into();
+    }
+    pool
+}
+
+fn filled<'a>(config: &'a Value, field: &str) -> Option<&'a Value> {
+    config.get(field).filter(|value| match value {
+        Value::Null => false,
+        Value::String(text) => !text.is_empty(),
+        Value::Array(list) => !list.is_empty(),
+        Value::Object(map) => !map.is_empty(),
+        _ => true,
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,190 @@
+//! Who asks Google, with the token that it gave last.
+
+use aws_lc_rs::{rand::SystemRandom, rsa::KeyPair, signature::RSA_PKCS1_SHA256};
+use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
+use bytes::Bytes;
+use evenkeel_hosted::provider::CloudError;
+use http::{Request, header};
+use jiff::{SignedDuration, Timestamp};
+use parking_lot::Mutex;
+use rustls::pki_types::{PrivatePkcs8KeyDer, pem::PemObject};
+use serde_json::{Value, json};
+
+use super::{
+    external,
+    source::{KEY, Source, TOKENS},
+};
+use crate::{
+    Clock,
+    aws::encode,
+    oauth,
+    oauth::Token,
+    transport::{Budget, Http, Redactor, Secret},
+    unusable,
+};
+
+/// What a token may be used for.
+pub(super) const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
+/// How long a token is asked for.
+const LASTS: SignedDuration = SignedDuration::from_hours(1);
+
+/// What asking for a token needs beside the credential.
+pub(super) struct Way<'a> {
+    pub http: &'a Http,
+    pub budget: &'a Budget,
+    pub redactor: &'a Redactor,
+}
+
+/// A source with the token that it gave last.
+pub struct Credential {
+    source: Source,
+    clock: Clock,
+    last: Mutex<Option<Token>>,
+}
+
+impl std::fmt::Debug for Credential {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Credential")
+            .field("source", &self.source)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Credential {
+    /// Nothing is fetched before the first request.
+    pub fn new(source: Source, clock: Clock) -> Self {
+        Self {
+            source,
+            clock,
+            last: Mutex::new(None),
+        }
+    }
+
+    /// Whether a token is kept.
+    pub(super) fn has_token(&self) -> bool {
+        let now = (self.clock)();
+        let last = self.last.lock();
+        last.as_ref().is_some_and(|last| last.good(now).is_some())
+    }
+
+    /// The token may have been taken back: the next one is new.
+    pub(super) fn forget_token(&self) {
+        *self.last.lock() = None;
+    }
+
+    /// A token that is good now. Two that ask at once may both fetch one.
+    pub(super) async fn token(&self, way: &Way<'_>) -> Result<String, CloudError> {
+        let now = (self.clock)();
+        if let Some(token) = self.last.lock().as_ref().and_then(|last| last.good(now)) {
+            return Ok(token.to_owned());
+        }
+        let token = match &self.source {
+            Source::File { path, places } => {
+                let json = tokio::fs::read(path).await;
+                let json = json.map_err(|error| {
+                    unusable("GOOGLE_APPLICATION_CREDENTIALS", &error.to_string())
+                })?;
+                given(way, &Source::read(&json, places, true)?, now).await?
+            }
+            source => given(way, source, now).await?,
+        };
+        *self.last.lock() = Some(token.clone());
+        Ok(token.into_text())
+    }
+}
+
+async fn given(way: &Way<'_>, source: &Source, now: Timestamp) -> Result<Token, CloudError> {
+    let request = match source {
+        Source::Key {
+            email,
+            id,
+            key,
+            url,
+        } => {
+            let assertion = assertion(email, id, key, now)?;
+            way.redactor.learn(&assertion);
+            let grant = encode("urn:ietf:params:oauth:grant-type:jwt-bearer");
+            let form = format!("grant_type={grant}&assertion={assertion}");
+            Request::post(url)
+                .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
+                .body(Bytes::from(form))
+        }
+        Source::Machine { url } => {
+            let url = format!("{url}/computeMetadata/v1/instance/service-accounts/default/token");
+            Request::get(url)
+                .header("metadata-flavor", "Google")
+                .body(Bytes::new())
+        }
+        Source::External(external) => return external::token(way, external, now).await,
+        // One file does not name another.
+        Source::File { .. } => return Err(unusable(KEY, "is no key")),
+    };
+    let request = request.map_err(|_| unusable("the token", "cannot be asked for"))?;
+    oauth::ask(way.http, way.budget, way.redactor, &request, now).await
+}
+
+/// A signed statement of who we are (RFC 7523). It is for Google, wherever it is sent.
+fn assertion(email: &str, id: &str, key: &Secret, now: Timestamp) -> Result<String, CloudError> {
+    let wrong = || unusable(KEY, "private_key: is no RSA key in PKCS #8");
+    let der = PrivatePkcs8KeyDer::from_pem_slice(key.expose().as_bytes()).map_err(|_| wrong())?;
+    let pair = KeyPair::from_pkcs8(der.secret_pkcs8_der()).map_err(|_| wrong())?;
+    let end = now.checked_add(LASTS).unwrap_or(now);
+    let head = json!({"alg": "RS256", "typ": "JWT", "kid": id});
+    let claims = json!({"iss": email, "scope": SCOPE, "aud": TOKENS, "iat": now.as_second(), "exp": end.as_second()});
+    let part = |value: &Value| BASE64_URL_SAFE_NO_PAD.encode(value.to_string());
+    let text = format!("{}.{}", part(&head), part(&claims));
+    let mut signature = vec![0; pair.public_modulus_len()];
+    pair.sign(
+        &RSA_PKCS1_SHA256,
+        &SystemRandom::new(),
+        text.as_bytes(),
+        &mut signature,
+    )
+    .map_err(|_| wrong())?;
+    Ok(format!(
+        "{text}.{}",
+        BASE64_URL_SAFE_NO_PAD.encode(signature)
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use aws_lc_rs::{
+        encoding::AsDer,
+        rsa::KeySize,
+        signature::{KeyPair as _, RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey},
+    };
+    use evenkeel_hosted::provider::Class;
+
+    use super::*;
+
+    fn pair() -> (KeyPair, String) {
+        let pair = KeyPair::generate(KeySize::Rsa2048).unwrap();
+        let der = AsDer::<aws_lc_rs::encoding::Pkcs8V1Der<'_>>::as_der(&pair).unwrap();
+        let text = base64::prelude::BASE64_STANDARD.encode(der.as_ref());
+        (
+            pair,
+            format!("-----BEGIN PRIVATE KEY-----\n{text}\n-----END PRIVATE KEY-----\n"),
+        )
+    }
+
+    #[test]
+    fn an_assertion_is_signed_and_says_who() {
+        let (pair, pem) = pair();
+        let now = "2026-01-01T00:00:00Z".parse::<Timestamp>().unwrap();
+        let text = assertion("e@p", "kid", &Secret::new(pem), now).unwrap();
+        let (signed, signature) = text.rsplit_once('.').unwrap();
+        let signature = BASE64_URL_SAFE_NO_PAD.decode(signature).unwrap();
+        let public =
+            UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA256, pair.public_key().as_ref());
+        public.verify(signed.as_bytes(), &signature).unwrap();
+        let claims = signed.split('.').nth(1).unwrap();
+        let claims =
+            serde_json::from_slice::<Value>(&BASE64_URL_SAFE_NO_PAD.decode(claims).unwrap())
+                .unwrap();
+        let want = json!({"iss": "e@p", "scope": SCOPE, "aud": TOKENS, "iat": 1_767_225_600, "exp": 1_767_229_200});
+        assert_eq!(claims, want);
+        let wrong = assertion("e@p", "kid", &Secret::new("no key"), now).expect_err("no key");
+        assert_eq!(wrong.class, Class::Credentials);
+    }
+}

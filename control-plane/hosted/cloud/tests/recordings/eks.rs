@@ -1,0 +1,604 @@
+//! EKS.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use evenkeel_cloud::{clouds::Providers, eks::decode, env::Surroundings, transport::Trust};
+use evenkeel_hosted::{
+    change::{Change, Path},
+    operation::Operation,
+    provider::{Activity, Class, Cloud, Clouds, Found, Progress, Started, Target},
+};
+use evenkeel_shared::hosted::Provider;
+use serde_json::{Value, json};
+
+use crate::replay::{Reply, Server, files, objects, recorded, same};
+
+const KEY: &str = "marked-secret-key-of-this-test";
+
+fn client(server: &Server, cluster: &str) -> Box<dyn Cloud> {
+    let variables = [("AWS_ENDPOINT_URL".to_owned(), server.url.clone())];
+    let now = "2026-06-01T00:00:00Z".parse().unwrap();
+    let trust = Trust::new(None).unwrap();
+    let clouds =
+        Providers::new(trust, Surroundings::new(variables), Arc::new(move || now)).unwrap();
+    let data = [
+        ("AWS_ACCESS_KEY_ID", "AKIAEXAMPLE"),
+        ("AWS_SECRET_ACCESS_KEY", KEY),
+    ];
+    let data = data.map(|(name, value)| (name.to_owned(), value.as_bytes().to_vec()));
+    clouds
+        .connect(&Target {
+            provider: Provider::Eks,
+            config: json!({"displayName": cluster, "region": "us-east-2", "imported": true, "amazonCredentialSecret": "ns:n"}),
+            credential: Some(BTreeMap::from(data)),
+        })
+        .unwrap()
+}
+
+/// Members of EKS' documents that are modelled, and where they are in the config's shape.
+const CLUSTER: [(&str, &str); 11] = [
+    ("/name", "/displayName"),
+    ("/version", "/kubernetesVersion"),
+    ("/tags", "/tags"),
+    ("/resourcesVpcConfig/subnetIds", "/subnets"),
+    ("/resourcesVpcConfig/securityGroupIds", "/securityGroups"),
+    ("/resourcesVpcConfig/endpointPublicAccess", "/publicAccess"),
+    (
+        "/resourcesVpcConfig/endpointPrivateAccess",
+        "/privateAccess",
+    ),
+    (
+        "/resourcesVpcConfig/publicAccessCidrs",
+        "/publicAccessSources",
+    ),
+    ("/kubernetesNetworkConfig/ipFamily", "/ipFamily"),
+    ("/upgradePolicy/supportType", "/supportType"),
+    ("/encryptionConfig/0/provider/keyArn", "/kmsKey"),
+];
+const GROUP: [(&str, &str); 12] = [
+    ("/nodegroupName", "/nodegroupName"),
+    ("/version", "/version"),
+    ("/scalingConfig/minSize", "/minSize"),
+    ("/scalingConfig/maxSize", "/maxSize"),
+    ("/scalingConfig/desiredSize", "/desiredSize"),
+    ("/labels", "/labels"),
+    ("/tags", "/tags"),
+    ("/subnets", "/subnets"),
+    ("/nodeRole", "/nodeRole"),
+    ("/diskSize", "/diskSize"),
+    ("/instanceTypes/0", "/instanceType"),
+    ("/remoteAccess/ec2SshKey", "/ec2SshKey"),
+];
+
+#[tokio::test]
+async fn clusters_are_decoded_without_loss() {
+    let files = [
+        "test_eks_update_config__DescribeCluster_1",
+        "test_eks_update_config__DescribeCluster_2",
+        "test_eks_upgrade_available__DescribeCluster_1",
+        "test_eks_addon_health__DescribeCluster_1",
+        "test_eks_associate_encryption_config__DescribeCluster_1",
+        "test_eks_associate_encryption_config__DescribeCluster_2",
+        "test_eks_tag_and_remove_tag__DescribeCluster_1",
+        "test_eks_network_location_filter__DescribeCluster_1",
+    ];
+    let mut members = 0;
+    for file in files {
+        let recording = recorded("eks", file);
+        let raw = recording["body"]["cluster"].clone();
+        let name = raw["name"].as_str().unwrap();
+        let server = Server::start(vec![
+            (format!("GET /clusters/{name}"), Reply::of(&recording)),
+            (
+                format!("GET /clusters/{name}/node-groups"),
+                Reply::json(200, &json!({"nodegroups": []})),
+            ),
+            (
+                format!("GET /clusters/{name}/updates"),
+                Reply::json(200, &json!({"updateIds": []})),
+            ),
+        ])
+        .await;
+        let seen = client(&server, name).observe().await.unwrap().unwrap();
+        members += same(&raw, &seen.upstream, &CLUSTER, file);
+        let on = raw["logging"]["clusterLogging"]
+            .as_array()
+            .into_iter()
+            .flatten();
+        let on = on.filter(|entry| entry["enabled"] == true);
+        let on = on.flat_map(|entry| entry["types"].as_array().unwrap().clone());
+        assert_eq!(
+            seen.upstream["loggingTypes"],
+            on.collect::<Value>(),
+            "{file}"
+        );
+        let role = raw["roleArn"].as_str().unwrap().rsplit('/').next().unwrap();
+        assert_eq!(seen.upstream["serviceRole"], role, "{file}");
+        assert_eq!(
+            seen.upstream["secretsEncryption"],
+            !seen.upstream["kmsKey"].as_str().unwrap().is_empty()
+        );
+        assert_eq!(seen.endpoint, raw["endpoint"].as_str().unwrap(), "{file}");
+        let want = match raw["status"].as_str().unwrap() {
+            "ACTIVE" => Activity::Idle,
+            other => Activity::Busy(format!("the cluster is {other}")),
+        };
+        assert_eq!(seen.activity, want, "{file}");
+    }
+    assert_eq!(members, MEMBERS, "members that were compared");
+}
+
+/// What the recordings of clusters hold of [`CLUSTER`].
+const MEMBERS: usize = 67;
+
+/// Every file of the folder: clusters and groups wherever they are in it, in the official examples and in what the emulator
+/// answered too.
+#[test]
+fn whatever_was_recorded_is_decoded_without_loss() {
+    let mut compared = (0, 0);
+    for (name, file) in files("eks") {
+        for document in objects(&file) {
+            if document["nodegroupArn"].is_string() {
+                let shown = decode::group(document);
+                compared.1 += same(document, &shown, &GROUP, &name);
+            } else if document["arn"].is_string() && document["resourcesVpcConfig"].is_object() {
+                let config = json!({"displayName": document["name"]});
+                let shown = decode::cluster(&config, document, &[], false);
+                compared.0 += same(document, &shown, &CLUSTER, &name);
+            }
+        }
+    }
+    assert_eq!(compared, (99, 81), "members that were compared");
+}
+
+/// The emulator has neither updates nor add-ons, and says so with a page for people: that is no fault of its clusters.
+#[tokio::test]
+async fn an_emulator_is_read_for_what_it_has() {
+    let moto = recorded("eks", "moto_5.2.5_outputs");
+    let answer = |name: &str| Reply::json(200, &moto[name]);
+    let refusal = |name: &str| {
+        let error = &moto[name]["error"];
+        let status = error["ResponseMetadata"]["HTTPStatusCode"].as_u64();
+        let body = json!({"message": error["Error"]["Message"]});
+        let code = error["Error"]["Code"].as_str().unwrap();
+        Reply::json(status.unwrap(), &body).typed(code)
+    };
+    let server = Server::start(vec![
+        ("GET /clusters/c1".into(), answer("DescribeCluster")),
+        (
+            "GET /clusters/c1/node-groups".into(),
+            answer("ListNodegroups"),
+        ),
+        (
+            "GET /clusters/c1/node-groups/ng1".into(),
+            answer("DescribeNodegroup"),
+        ),
+        (
+            "DELETE /clusters/c1".into(),
+            refusal("DeleteCluster_withNG"),
+        ),
+        ("GET /clusters/gone".into(), refusal("DescribeMissing")),
+    ])
+    .await;
+    let c1 = client(&server, "c1");
+    let seen = c1.observe().await.unwrap().unwrap();
+    assert_eq!(seen.activity, Activity::Idle);
+    assert_eq!(seen.upstream["ebsCSIDriver"], false);
+    let raw = &moto["DescribeNodegroup"]["nodegroup"];
+    let shown = &seen.upstream["nodeGroups"][0];
+    assert_eq!(same(raw, shown, &GROUP, "moto"), 12);
+    let refused = c1.start(&Operation::DeleteCluster, None, "t").await;
+    assert_eq!(refused.unwrap_err().class, Class::Busy);
+    let gone = client(&server, "gone").observe().await.unwrap();
+    assert_eq!(gone, None);
+}
+
+#[tokio::test]
+async fn groups_addons_and_updates() {
+    let cluster = recorded("eks", "test_eks_update_config__DescribeCluster_1");
+    let groups = ["1", "2"].map(|n| {
+        recorded(
+            "eks",
+            &format!("test_eks_nodegroup_delete__DescribeNodegroup_{n}"),
+        )
+    });
+    let update = recorded("eks", "test_eks_update_config__UpdateClusterConfig_1");
+    let id = update["body"]["update"]["id"].as_str().unwrap();
+    let addon = recorded("eks", "test_eks_addon_health__DescribeAddon_1");
+    let server = Server::start(vec![
+        ("GET /clusters/devk8s".into(), Reply::of(&cluster)),
+        (
+            "GET /clusters/devk8s/node-groups".into(),
+            Reply::json(200, &json!({"nodegroups": ["deleted-example"], "nextToken": "to/ken="})),
+        ),
+        (
+            "GET /clusters/devk8s/node-groups?nextToken=to%2Fken%3D".into(),
+            Reply::json(200, &json!({"nodegroups": ["not_deleted_example", "gone"]})),
+        ),
+        ("GET /clusters/devk8s/node-groups/deleted-example".into(), Reply::of(&groups[0])),
+        ("GET /clusters/devk8s/node-groups/not_deleted_example".into(), Reply::of(&groups[1])),
+        (
+            "GET /clusters/devk8s/node-groups/gone".into(),
+            Reply::of(&recorded("eks", "test_eks_delete_with_both__DescribeNodegroup_1")),
+        ),
+        ("GET /clusters/devk8s/addons/aws-ebs-csi-driver".into(), Reply::of(&addon)),
+        ("GET /clusters/devk8s/updates".into(), Reply::json(200, &json!({"updateIds": ["old", id]}))),
+        (
+            "GET /clusters/devk8s/updates/old".into(),
+            Reply::json(200, &json!({"update": {"id": "old", "status": "Successful"}})),
+        ),
+        (format!("GET /clusters/devk8s/updates/{id}"), Reply::json(200, &update["body"])),
+        (
+            "POST /".into(),
+            Reply::xml(
+                "<DescribeSubnetsResponse><subnetSet>\
+                 <item><subnetId>subnet-090b5147c5840ff04</subnetId><availabilityZone>eu-central-1b</availabilityZone></item>\
+                 <item><subnetId>subnet-0a87c93ecb21f181f</subnetId><availabilityZone>eu-central-1a</availabilityZone></item>\
+                 </subnetSet></DescribeSubnetsResponse>",
+            ),
+        ),
+    ])
+    .await;
+    let client = client(&server, "devk8s");
+    for pass in 0..2 {
+        let seen = client.observe().await.unwrap().unwrap();
+        let shown = seen.upstream["nodeGroups"].as_array().unwrap();
+        assert_eq!(shown.len(), 2, "both pages, without the one that is gone");
+        for (group, shown) in groups.iter().zip(shown) {
+            let raw = &group["body"]["nodegroup"];
+            assert_eq!(same(raw, shown, &GROUP, "group"), 11);
+            assert_eq!(
+                (&shown["gpu"], &shown["arm"]),
+                (&json!(false), &json!(false))
+            );
+        }
+        assert_eq!(seen.upstream["ebsCSIDriver"], true);
+        assert_eq!(
+            seen.activity,
+            Activity::Busy(format!("EndpointAccessUpdate {id}"))
+        );
+        assert_eq!(
+            seen.pool_zones["deleted-example"],
+            ["eu-central-1a", "eu-central-1b"]
+        );
+        let old = server.count("GET /clusters/devk8s/updates/old");
+        assert_eq!(
+            (old, server.count("POST /")),
+            (1, 1),
+            "pass {pass}: what never changes is asked once"
+        );
+    }
+}
+
+/// A cluster with one group, whose launch template is this.
+async fn with_template(name: &str, ec2: &Value) -> Server {
+    let cluster = recorded("eks", "test_eks_update_config__DescribeCluster_1");
+    let mut group = recorded("eks", "test_eks_nodegroup_delete__DescribeNodegroup_1");
+    let shown = &mut group["body"]["nodegroup"];
+    shown["subnets"] = json!([]);
+    for member in ["instanceTypes", "diskSize", "remoteAccess"] {
+        shown[member] = Value::Null;
+    }
+    shown["launchTemplate"] = json!({"id": "lt-1", "name": name, "version": "2"});
+    let none = Reply::json(200, &json!({"updateIds": []}));
+    Server::start(vec![
+        ("GET /clusters/devk8s".into(), Reply::of(&cluster)),
+        (
+            "GET /clusters/devk8s/node-groups".into(),
+            Reply::json(200, &json!({"nodegroups": ["g"]})),
+        ),
+        (
+            "GET /clusters/devk8s/node-groups/g".into(),
+            Reply::of(&group),
+        ),
+        ("GET /clusters/devk8s/updates".into(), none),
+        (
+            "POST /clusters/devk8s/node-groups".into(),
+            Reply::json(200, &json!({"nodegroup": {}})),
+        ),
+        ("POST /".into(), Reply::xml(ec2["body"].as_str().unwrap())),
+    ])
+    .await
+}
+
+#[tokio::test]
+async fn machines_are_read_once_and_only_where_the_template_is_ours() {
+    let answers = recorded("eks", "moto_5.2.5_launch_templates");
+    let versions = &answers["DescribeLaunchTemplateVersions"];
+    let table = [
+        ("evenkeel-managed-lt-devk8s", true),
+        ("rancher-managed-lt-devk8s", true),
+        ("somebodys", false),
+    ];
+    for (name, is_ours) in table {
+        let server = with_template(name, versions).await;
+        let client = client(&server, "devk8s");
+        for _ in 0..2 {
+            let seen = client.observe().await.unwrap().unwrap();
+            let group = &seen.upstream["nodeGroups"][0];
+            if is_ours {
+                let machines = [
+                    ("launchTemplate", json!({})),
+                    ("diskSize", json!(50)),
+                    ("instanceType", json!("m5.large")),
+                    ("imageId", json!("ami-12345678")),
+                    ("ec2SshKey", json!("k")),
+                    ("resourceTags", json!({"team": "a & b"})),
+                ];
+                for (field, want) in machines {
+                    assert_eq!(group[field], want, "{name}: {field}");
+                }
+                let script = group["userData"].as_str().unwrap();
+                assert!(script.starts_with("MIME-Version: 1.0\n"), "{script}");
+            } else {
+                let whole = json!({"id": "lt-1", "name": name, "version": 2});
+                assert_eq!(group["launchTemplate"], whole);
+                assert_eq!(group["diskSize"], Value::Null);
+            }
+        }
+        assert_eq!(server.count("POST /"), usize::from(is_ours), "{name}");
+    }
+}
+
+#[tokio::test]
+async fn a_new_group_gets_a_version_of_the_template() {
+    let answers = recorded("eks", "moto_5.2.5_launch_templates");
+    let server = with_template("somebodys", &answers["CreateLaunchTemplateVersion"]).await;
+    let config = json!({
+        "subnets": ["s"], "nodeRole": "arn:r", "diskSize": 50, "instanceType": "m5.large", "resourceTags": {"a": "1 2"},
+    });
+    let name = "new".into();
+    let operation = Operation::CreatePool { name, config };
+    let client = client(&server, "devk8s");
+    let started = client.start(&operation, None, "a-token").await.unwrap();
+    let made = answers["CreateLaunchTemplateVersion"]["body"].as_str();
+    let (_, rest) = made.unwrap().split_once("<launchTemplateId>").unwrap();
+    let (id, _) = rest.split_once('<').unwrap();
+    assert_eq!(started, Started::Running(format!("state {id}")));
+    let body = server.last("POST /clusters/devk8s/node-groups").body;
+    let body = serde_json::from_str::<Value>(&body).unwrap();
+    let want = json!({
+        "clientRequestToken": "a-token", "nodegroupName": "new", "subnets": ["s"], "nodeRole": "arn:r",
+        "launchTemplate": {"id": id, "version": "2"},
+    });
+    assert_eq!(body, want);
+    let sent = server.last("POST /");
+    let want = "Action=CreateLaunchTemplateVersion&Version=2016-11-15&LaunchTemplateName=evenkeel-managed-lt-devk8s\
+        &ClientToken=a-token&VersionDescription=evenkeel%3A%20node%20group%20new%2C%20a-token\
+        &LaunchTemplateData.BlockDeviceMapping.1.DeviceName=%2Fdev%2Fxvda&LaunchTemplateData.BlockDeviceMapping.1.Ebs.VolumeSize=50\
+        &LaunchTemplateData.InstanceType=m5.large\
+        &LaunchTemplateData.TagSpecification.1.ResourceType=instance&LaunchTemplateData.TagSpecification.1.Tag.1.Key=a\
+        &LaunchTemplateData.TagSpecification.1.Tag.1.Value=1%202\
+        &LaunchTemplateData.TagSpecification.2.ResourceType=volume&LaunchTemplateData.TagSpecification.2.Tag.1.Key=a\
+        &LaunchTemplateData.TagSpecification.2.Tag.1.Value=1%202";
+    assert_eq!(sent.body, want);
+    assert!(sent.head.contains("/us-east-2/ec2/aws4_request"));
+}
+
+#[tokio::test]
+async fn no_cluster_is_none() {
+    let server = Server::start(vec![(
+        "GET /clusters/c".into(),
+        Reply::json(404, &json!({"message": "No cluster found for name: c."}))
+            .typed("ResourceNotFoundException"),
+    )])
+    .await;
+    assert_eq!(client(&server, "c").observe().await.unwrap(), None);
+}
+
+fn private() -> Operation {
+    let path = Path::default().field("publicAccess+privateAccess");
+    let to = Some(json!({"publicAccess": false, "privateAccess": true}));
+    Operation::UpdateCluster {
+        call: "endpointAccess".into(),
+        changes: vec![Change { path, to }],
+    }
+}
+
+#[tokio::test]
+async fn an_update_is_sent_followed_and_found() {
+    let before = recorded("eks", "test_eks_update_config__DescribeCluster_1");
+    let update = recorded("eks", "test_eks_update_config__UpdateClusterConfig_1");
+    let id = update["body"]["update"]["id"].as_str().unwrap().to_owned();
+    let nothing = Reply::json(200, &json!({"nodegroups": [], "updateIds": [id]}));
+    let server = Server::start(vec![
+        ("GET /clusters/devk8s".into(), Reply::of(&before)),
+        ("GET /clusters/devk8s/node-groups".into(), nothing.clone()),
+        ("GET /clusters/devk8s/updates".into(), nothing),
+        (
+            format!("GET /clusters/devk8s/updates/{id}"),
+            Reply::json(200, &update["body"]),
+        ),
+        (
+            "POST /clusters/devk8s/update-config".into(),
+            Reply::of(&update),
+        ),
+    ])
+    .await;
+    let client = client(&server, "devk8s");
+    let seen = client.observe().await.unwrap().unwrap();
+    let started = client
+        .start(&private(), Some(&seen), "a-token")
+        .await
+        .unwrap();
+    assert_eq!(started, Started::Running(id.clone()));
+    let sent = server.last("POST /clusters/devk8s/update-config");
+    let body = serde_json::from_str::<Value>(&sent.body).unwrap();
+    let want = json!({"clientRequestToken": "a-token",
+        "resourcesVpcConfig": {"endpointPublicAccess": false, "endpointPrivateAccess": true}});
+    assert_eq!(body, want);
+    assert!(
+        sent.head.contains(
+            "AWS4-HMAC-SHA256 Credential=AKIAEXAMPLE/20260601/us-east-2/eks/aws4_request"
+        )
+    );
+    assert!(!sent.head.contains(KEY));
+    assert_eq!(
+        client.poll(&private(), &id).await.unwrap(),
+        Progress::Running(None)
+    );
+    assert_eq!(
+        client.find(&private(), "a-token").await.unwrap(),
+        Found::Running(id)
+    );
+}
+
+#[tokio::test]
+async fn deletions_as_recorded() {
+    let group = recorded("eks", "test_eks_nodegroup_delete__DeleteNodegroup_1");
+    let cluster = recorded("eks", "test_eks_delete_with_both__DeleteCluster_1");
+    let pool = Operation::DeletePool {
+        name: "deleted-example".into(),
+    };
+    for (operation, name, below, recording) in [
+        (pool, "example", "/node-groups/deleted-example", &group),
+        (Operation::DeleteCluster, "test_f1", "", &cluster),
+    ] {
+        let path = format!("/clusters/{name}{below}");
+        let server = Server::start(vec![
+            (format!("DELETE {path}"), Reply::of(recording)),
+            (format!("GET {path}"), Reply::of(recording)),
+        ])
+        .await;
+        let client = client(&server, name);
+        let running = "state".to_owned();
+        let started = client.start(&operation, None, "t").await.unwrap();
+        assert_eq!(started, Started::Running(running.clone()), "{path}");
+        let progress = client.poll(&operation, &running).await.unwrap();
+        assert_eq!(progress, Progress::Running(None), "{path}");
+        let found = client.find(&operation, "t").await.unwrap();
+        assert_eq!(found, Found::Running(running), "{path}");
+    }
+}
+
+/// Somebody else's update, of a kind that is never made here: it is waited for.
+#[tokio::test]
+async fn an_update_of_a_kind_that_nobody_models_is_waited_for() {
+    let cluster = recorded(
+        "eks",
+        "test_eks_associate_encryption_config__DescribeCluster_1",
+    );
+    let list = recorded("eks", "test_eks_nodegroup_delete__ListNodegroups_1");
+    let update = recorded(
+        "eks",
+        "test_eks_associate_encryption_config__AssociateEncryptionConfig_1",
+    );
+    let name = cluster["body"]["cluster"]["name"].as_str().unwrap();
+    let id = update["body"]["update"]["id"].as_str().unwrap();
+    let server = Server::start(vec![
+        (format!("GET /clusters/{name}"), Reply::of(&cluster)),
+        (
+            format!("GET /clusters/{name}/node-groups"),
+            Reply::of(&list),
+        ),
+        (
+            format!("GET /clusters/{name}/updates"),
+            Reply::json(200, &json!({"updateIds": [id]})),
+        ),
+        (
+            format!("GET /clusters/{name}/updates/{id}"),
+            Reply::of(&update),
+        ),
+    ])
+    .await;
+    let seen = client(&server, name).observe().await.unwrap().unwrap();
+    let running = format!("AssociateEncryptionConfig {id}");
+    assert_eq!(seen.activity, Activity::Busy(running));
+    for group in list["body"]["nodegroups"].as_array().unwrap() {
+        let asked = format!(
+            "GET /clusters/{name}/node-groups/{}",
+            group.as_str().unwrap()
+        );
+        assert_eq!(server.count(&asked), 1, "{asked}");
+    }
+}
+
+#[tokio::test]
+async fn a_new_cluster_asks_for_what_the_official_example_asks_for() {
+    let examples = recorded("eks", "botocore_examples-1");
+    let input = examples["examples"]["CreateCluster"][0]["input"].clone();
+    let server = Server::start(vec![(
+        "POST /clusters".into(),
+        Reply::json(200, &json!({"cluster": {}})),
+    )])
+    .await;
+    let client = client(&server, "prod");
+    let config = json!({
+        "displayName": "prod", "kubernetesVersion": input["version"], "serviceRole": input["roleArn"],
+        "subnets": input["resourcesVpcConfig"]["subnetIds"],
+        "securityGroups": input["resourcesVpcConfig"]["securityGroupIds"],
+    });
+    let token = input["clientRequestToken"].as_str().unwrap();
+    let started = client
+        .start(&Operation::CreateCluster { config }, None, token)
+        .await
+        .unwrap();
+    assert_eq!(started, Started::Running("state".into()));
+    let mut body = serde_json::from_str::<Value>(&server.last("POST /clusters").body).unwrap();
+    let tags = body.as_object_mut().unwrap().remove("tags");
+    assert_eq!(tags, Some(json!({"evenkeel-made-by": token})));
+    assert_eq!(body, input);
+}
+
+#[tokio::test]
+async fn refusals_by_class() {
+    let mut table = vec![
+        (
+            recorded(
+                "eks",
+                "test_eks_associate_encryption_config_invalid_kms_key__AssociateEncryptionConfig_1",
+            ),
+            Class::Invalid,
+        ),
+        (
+            recorded("eks", "test_eks_delete_with_both__DescribeNodegroup_1"),
+            Class::NotFound,
+        ),
+    ];
+    let issues = recorded("eks", "errors_from_issues");
+    for (name, class) in [
+        ("update_in_progress_409", Class::Busy),
+        ("nodegroup_not_active_409", Class::Busy),
+        ("release_version_400", Class::Invalid),
+        ("custom_ami_400", Class::Invalid),
+        ("throttled_429", Class::Throttled),
+    ] {
+        table.push((issues[name].clone(), class));
+    }
+    for (recording, class) in table {
+        let reply = Reply::of(&recording);
+        let server = Server::start(vec![("POST /clusters/c/updates".into(), reply.clone())]).await;
+        let operation = Operation::Upgrade {
+            version: "1.35".into(),
+        };
+        let got = client(&server, "c").start(&operation, None, "t").await;
+        let error = got.expect_err("it is refused");
+        assert_eq!(error.class, class, "{recording}");
+        let words = recording["body"]["message"].as_str();
+        let words = words.or_else(|| recording["body"]["Error"]["Message"].as_str());
+        assert_eq!(error.message, words.unwrap(), "the cloud's own words");
+    }
+}
+
+#[tokio::test]
+async fn a_way_in() {
+    use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
+    let cluster = recorded("eks", "test_eks_update_config__DescribeCluster_1");
+    let server = Server::start(vec![("GET /clusters/devk8s".into(), Reply::of(&cluster))]).await;
+    let access = client(&server, "devk8s").access().await.unwrap();
+    assert_eq!(
+        access.server,
+        cluster["body"]["cluster"]["endpoint"].as_str().unwrap()
+    );
+    let token = access.token.strip_prefix("k8s-aws-v1.").unwrap();
+    let url = String::from_utf8(BASE64_URL_SAFE_NO_PAD.decode(token).unwrap()).unwrap();
+    for part in [
+        "Action=GetCallerIdentity",
+        "X-Amz-Expires=60",
+        "X-Amz-SignedHeaders=host%3Bx-k8s-aws-id",
+        "X-Amz-Signature=",
+    ] {
+        assert!(url.contains(part), "{part} is not in {url}");
+    }
+    assert!(!url.contains(KEY) && !format!("{access:?}").contains(token));
+}

@@ -1,0 +1,214 @@
+//! A server that answers what was recorded.
+
+use std::{path::PathBuf, sync::Arc};
+
+use parking_lot::Mutex;
+use serde_json::Value;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{TcpListener, TcpStream},
+};
+
+fn folder(cloud: &str) -> PathBuf {
+    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../tests/data/hosted");
+    folder.join(cloud)
+}
+
+/// A file of the recordings: mostly an exchange.
+pub fn recorded(cloud: &str, name: &str) -> Value {
+    let path = folder(cloud).join(format!("{name}.json"));
+    let text = std::fs::read(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+    serde_json::from_slice(&text).unwrap()
+}
+
+/// All of them, by their names.
+pub fn files(cloud: &str) -> Vec<(String, Value)> {
+    let entries = std::fs::read_dir(folder(cloud)).unwrap();
+    let names = entries.map(|entry| entry.unwrap().path());
+    let names = names.map(|path| path.file_stem().unwrap().to_string_lossy().into_owned());
+    let mut files = names
+        .map(|name| (name.clone(), recorded(cloud, &name)))
+        .collect::<Vec<_>>();
+    files.sort_by(|(a, _), (b, _)| a.cmp(b));
+    files
+}
+
+/// Every object in a file, however deep.
+pub fn objects(file: &Value) -> Vec<&Value> {
+    let (mut left, mut objects) = (vec![file], Vec::new());
+    while let Some(value) = left.pop() {
+        match value {
+            Value::Array(items) => left.extend(items),
+            Value::Object(members) => {
+                left.extend(members.values());
+                objects.push(value);
+            }
+            _ => {}
+        }
+    }
+    objects
+}
+
+/// Holds members of what is shown (`to`) against the cloud's own (`from`): how many there were. A cloud that has none of a name
+/// loses nothing.
+pub fn same(raw: &Value, shown: &Value, members: &[(&str, &str)], file: &str) -> usize {
+    let there = members.iter().filter(|(from, to)| {
+        let Some(value) = raw.pointer(from) else {
+            return false;
+        };
+        assert_eq!(shown.pointer(to), Some(value), "{file}: {from} is lost");
+        true
+    });
+    there.count()
+}
+
+/// An answer.
+#[derive(Clone)]
+pub struct Reply {
+    status: u64,
+    headers: Vec<(String, String)>,
+    body: String,
+}
+
+impl Reply {
+    pub fn json(status: u64, body: &Value) -> Self {
+        Self {
+            status,
+            headers: Vec::new(),
+            body: body.to_string(),
+        }
+    }
+
+    pub fn xml(body: &str) -> Self {
+        Self {
+            status: 200,
+            headers: Vec::new(),
+            body: body.to_owned(),
+        }
+    }
+
+    /// As on the wire: botocore puts the code of an error into the body, where EKS has it in a header.
+    pub fn of(recording: &Value) -> Self {
+        let status = recording["status"].as_u64().unwrap();
+        let mut body = recording["body"].clone();
+        let mut headers = Vec::new();
+        if let Some(code) = recording["headers"]["x-amzn-ErrorType"].as_str() {
+            headers.push(("x-amzn-errortype".into(), code.into()));
+        }
+        if let Some(error) = body.as_object_mut().and_then(|body| body.remove("Error")) {
+            headers.push((
+                "x-amzn-errortype".into(),
+                error["Code"].as_str().unwrap().into(),
+            ));
+            body["message"] = error["Message"].clone();
+        }
+        Self {
+            headers,
+            ..Self::json(status, &body)
+        }
+    }
+
+    pub fn typed(self, code: &str) -> Self {
+        self.with("x-amzn-errortype", code)
+    }
+
+    pub fn with(mut self, name: &str, value: &str) -> Self {
+        self.headers.push((name.into(), value.into()));
+        self
+    }
+}
+
+/// A request as it came.
+#[derive(Clone, Debug)]
+pub struct Asked {
+    pub head: String,
+    pub body: String,
+}
+
+pub struct Server {
+    pub url: String,
+    log: Arc<Mutex<Vec<Asked>>>,
+}
+
+impl Server {
+    /// Answers by `METHOD target`; what is not listed is a 404 without a code.
+    pub async fn start(replies: Vec<(String, Reply)>) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let log = Arc::new(Mutex::new(Vec::new()));
+        let heard = log.clone();
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                // A client that went away is no matter of the test.
+                let _ = answer(stream, &replies, &heard).await;
+            }
+        });
+        Self { url, log }
+    }
+
+    /// How often this was asked.
+    pub fn count(&self, what: &str) -> usize {
+        let start = format!("{what} HTTP/1.1");
+        let log = self.log.lock();
+        log.iter()
+            .filter(|asked| asked.head.starts_with(&start))
+            .count()
+    }
+
+    /// The last request of this kind.
+    pub fn last(&self, what: &str) -> Asked {
+        let start = format!("{what} HTTP/1.1");
+        let log = self.log.lock();
+        let found = log
+            .iter()
+            .rev()
+            .find(|asked| asked.head.starts_with(&start));
+        found
+            .unwrap_or_else(|| panic!("{what} was not asked"))
+            .clone()
+    }
+}
+
+async fn answer(
+    mut stream: TcpStream,
+    replies: &[(String, Reply)],
+    log: &Mutex<Vec<Asked>>,
+) -> std::io::Result<()> {
+    let mut head = Vec::new();
+    while !head.ends_with(b"\r\n\r\n") {
+        head.push(stream.read_u8().await?);
+    }
+    let head = String::from_utf8_lossy(&head).into_owned();
+    let length = head.lines().find_map(|line| {
+        let (name, value) = line.split_once(':')?;
+        name.eq_ignore_ascii_case("content-length")
+            .then(|| value.trim().parse::<usize>().unwrap())
+    });
+    let mut body = vec![0; length.unwrap_or_default()];
+    stream.read_exact(&mut body).await?;
+    let body = String::from_utf8_lossy(&body).into_owned();
+    let what = head.split(" HTTP/1.1").next().unwrap_or_default();
+    let found = replies.iter().find(|(name, _)| name == what);
+    let reply = found.map_or(
+        Reply {
+            status: 404,
+            headers: Vec::new(),
+            body: "not here".into(),
+        },
+        |(_, reply)| reply.clone(),
+    );
+    log.lock().push(Asked { head, body });
+    let headers = reply
+        .headers
+        .iter()
+        .map(|(name, value)| format!("{name}: {value}\r\n"));
+    let answer = format!(
+        "HTTP/1.1 {} X\r\nconnection: close\r\ncontent-length: {}\r\n{}\r\n{}",
+        reply.status,
+        reply.body.len(),
+        headers.collect::<String>(),
+        reply.body
+    );
+    stream.write_all(answer.as_bytes()).await?;
+    stream.shutdown().await
+}

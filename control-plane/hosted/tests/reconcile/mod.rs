@@ -1,0 +1,603 @@
+//! The loop over a cloud that takes its time, and over a ledger that may be cut off at any step.
+
+mod world;
+
+use std::time::Duration;
+
+use evenkeel_hosted::{
+    provider::{Class, CloudError},
+    reconcile::turn,
+};
+use futures::executor::block_on;
+use serde_json::{Value, json};
+
+use self::world::Shared;
+
+fn there() -> Value {
+    json!({"displayName": "c", "region": "r", "imported": false, "tags": {"a": "0"}, "loggingTypes": [], "supportType": "STANDARD"})
+}
+
+#[test]
+fn a_cluster_is_created_and_then_all_is_managed() {
+    let world = Shared::new(&json!({"supportType": "STANDARD"}), None);
+    world.settle();
+    assert_eq!(world.taken(), ["create the cluster"]);
+    assert_eq!(
+        world.config("loggingTypes"),
+        json!([]),
+        "filled in from the cloud"
+    );
+    assert_eq!(world.status("/phase"), "Active");
+    assert_eq!(world.condition("Synced")["status"], "True");
+}
+
+#[test]
+fn both_edits_survive() {
+    let world = Shared::new(&json!({}), Some(there()));
+    world.settle();
+    // rancher#29023, rancher-docs#1258: the console changes one field, and somebody here another, before any refresh.
+    world.console("loggingTypes", json!(["api"]));
+    world.edit("supportType", json!("EXTENDED"));
+    world.settle();
+    for (field, value) in [
+        ("loggingTypes", json!(["api"])),
+        ("supportType", json!("EXTENDED")),
+    ] {
+        assert_eq!(
+            (world.config(field), world.upstream(field)),
+            (value.clone(), value)
+        );
+    }
+    assert_eq!(world.taken(), ["update upgradePolicy"]);
+}
+
+#[test]
+fn a_conflict_is_held_and_shown_and_the_rest_goes_on() {
+    let world = Shared::new(&json!({}), Some(there()));
+    world.settle();
+    world.console("supportType", json!("EXTENDED"));
+    world.edit("supportType", json!("OTHER"));
+    world.edit("tags", json!({"a": "1"}));
+    let told = world.turn().expect("it ends").told;
+    assert!(told.iter().any(|told| told.reason == "Conflict"));
+    world.settle();
+    assert_eq!(world.config("supportType"), "OTHER");
+    assert_eq!(world.upstream("supportType"), "EXTENDED");
+    assert_eq!(world.upstream("tags"), json!({"a": "1"}));
+    assert_eq!(world.status("/conflicts/0/upstream"), "EXTENDED");
+    assert_eq!(world.condition("Conflicted")["status"], "True");
+    // Agreeing with the cloud ends it.
+    world.edit("supportType", json!("EXTENDED"));
+    world.settle();
+    assert_eq!(world.condition("Conflicted")["status"], "False");
+    assert_eq!(world.condition("Synced")["status"], "True");
+}
+
+/// Regression: while a group scaled itself, a size that was wanted here was told of at each change of the cloud's.
+#[test]
+fn a_conflict_is_told_of_once() {
+    let group = |size: i64| {
+        json!([{"nodegroupName": "g", "desiredSize": size,
+            "tags": {"k8s.io/cluster-autoscaler/enabled": "true"}}])
+    };
+    let mut upstream = there();
+    upstream["nodeGroups"] = group(1);
+    let world = Shared::new(&json!({}), Some(upstream));
+    world.settle();
+    for wanted in [8, 9] {
+        world.edit("nodeGroups", group(wanted));
+        let mut told = 0;
+        for size in 2..6 {
+            world.console("nodeGroups", group(size));
+            let turn = world.turn().expect("it ends");
+            let conflicts = turn.told.iter().filter(|told| told.reason == "Conflict");
+            told += conflicts.count();
+            let shown = world.status("/conflicts/0/upstream");
+            assert_eq!(shown, size, "the status follows");
+        }
+        assert_eq!(told, 1, "{wanted}");
+    }
+}
+
+/// Regression: what only creation decides and the cloud changed all the same was refused with a warning, and taken over without
+/// a word the next time.
+#[test]
+fn what_creation_decided_may_change_in_the_cloud() {
+    let mut upstream = there();
+    upstream["securityGroups"] = json!(["a"]);
+    let world = Shared::new(&json!({}), Some(upstream));
+    world.settle();
+    assert_eq!(world.config("securityGroups"), json!(["a"]));
+    world.console("securityGroups", json!(["b"]));
+    let told = world.turn().expect("it ends").told.into_iter();
+    let told = told.map(|told| told.reason).collect::<Vec<_>>();
+    assert_eq!(told, ["Adopted"]);
+    assert_eq!(world.config("securityGroups"), json!(["b"]));
+    assert_eq!(world.condition("Synced")["status"], "True");
+}
+
+/// Regression: one value of the cloud's that the server did not take kept everything else from being seen to.
+#[test]
+fn what_the_config_cannot_hold_is_left_alone() {
+    let world = Shared::new(&json!({}), Some(there()));
+    world.settle();
+    world.console("loggingTypes", json!(["odd"]));
+    world.edit("supportType", json!("EXTENDED"));
+    world.settle();
+    assert_eq!(world.taken(), ["update upgradePolicy"]);
+    assert_eq!(world.config("loggingTypes"), json!([]));
+    assert_eq!(world.status("/conflicts/0/path"), "loggingTypes");
+    assert_eq!(
+        world.condition("Conflicted")["message"],
+        "left alone: loggingTypes: the config cannot be written as the cloud has it: loggingTypes: odd is none"
+    );
+    world.console("loggingTypes", json!(["api"]));
+    world.settle();
+    assert_eq!(world.config("loggingTypes"), json!(["api"]));
+    assert_eq!(world.condition("Synced")["status"], "True");
+}
+
+/// Whatever the step at which the process dies, one operation reaches the cloud, and it does.
+#[test]
+fn a_crash_at_any_step() {
+    type Prepare = fn(&Shared);
+    let table: [(&str, Option<Value>, Prepare); 3] = [
+        ("update", Some(there()), |world| {
+            world.settle();
+            world.console("loggingTypes", json!(["api"]));
+            world.edit("supportType", json!("EXTENDED"));
+        }),
+        ("creation", None, |_| {}),
+        ("deletion", Some(there()), |world| {
+            world.settle();
+            world.0.lock().object["metadata"]["deletionTimestamp"] = "2026-01-02T03:04:05Z".into();
+        }),
+    ];
+    for (name, upstream, prepare) in table {
+        let mut deaths = 0;
+        for steps in 0..40 {
+            let world = Shared::new(&json!({}), upstream.clone());
+            prepare(&world);
+            world.0.lock().steps = Some(steps);
+            for _ in 0..6 {
+                if world.turn().is_none() {
+                    deaths += 1;
+                    break;
+                }
+            }
+            world.0.lock().steps = None;
+            world.settle();
+            assert_eq!(
+                world.taken().len(),
+                1,
+                "{name} died at step {steps}: {:?}",
+                world.taken()
+            );
+            match name {
+                "update" => {
+                    assert_eq!(world.upstream("supportType"), "EXTENDED", "step {steps}");
+                    assert_eq!(world.config("loggingTypes"), json!(["api"]), "step {steps}");
+                    assert!(world.status("/conflicts").is_null(), "step {steps}");
+                }
+                "creation" => assert!(world.0.lock().upstream.is_some(), "step {steps}"),
+                _ => {
+                    let object = world.0.lock().object.clone();
+                    assert_eq!(object["metadata"]["finalizers"], json!([]), "step {steps}");
+                    assert!(world.0.lock().upstream.is_none(), "step {steps}");
+                }
+            }
+        }
+        assert!(deaths > 10, "{name}: only {deaths} deaths");
+    }
+}
+
+#[test]
+fn refusals_by_class() {
+    let table = [
+        (Class::Busy, "Synced", "False", 1),
+        (Class::Stale, "Synced", "False", 1),
+        (Class::Unanswered, "Synced", "False", 1),
+        (Class::Credentials, "CredentialsValid", "False", 1),
+    ];
+    for (class, condition, status, sent) in table {
+        let world = Shared::new(&json!({}), Some(there()));
+        world.settle();
+        world.edit("supportType", json!("EXTENDED"));
+        world.refuse(class.clone());
+        world.turn();
+        assert_eq!(world.condition(condition)["status"], status, "{class:?}");
+        assert_eq!(
+            world.status("/operation/failures"),
+            0,
+            "{class:?} is no failure"
+        );
+        world.settle();
+        assert_eq!(world.taken().len(), sent, "{class:?}");
+        assert_eq!(world.upstream("supportType"), "EXTENDED", "{class:?}");
+    }
+    // A failure waits for its pause, is shown with the field, and the value stays wanted.
+    let world = Shared::new(&json!({}), Some(there()));
+    world.settle();
+    world.edit("supportType", json!("EXTENDED"));
+    world.refuse(Class::Forbidden("eks:UpdateClusterConfig".into()));
+    world.settle();
+    assert!(world.taken().is_empty());
+    let message = world.condition("Synced")["message"].clone();
+    let message = message.as_str().expect("text");
+    assert!(
+        message.contains("supportType") && message.contains("eks:UpdateClusterConfig"),
+        "{message}"
+    );
+    assert_eq!(world.config("supportType"), "EXTENDED");
+    world.0.lock().now = "2026-01-02T03:06:05Z".parse().expect("a time");
+    world.settle();
+    assert_eq!(world.upstream("supportType"), "EXTENDED");
+    assert_eq!(
+        world.condition("Synced")["status"],
+        "True",
+        "a good observation clears it"
+    );
+}
+
+#[test]
+fn what_is_only_forgotten() {
+    let table = [
+        ("imported", json!({"imported": true}), json!({})),
+        ("retained", json!({}), json!({"deletionPolicy": "Retain"})),
+    ];
+    for (name, config, spec) in table {
+        let world = Shared::new(&config, Some(there()));
+        for (field, value) in spec.as_object().expect("fields") {
+            world.0.lock().object["spec"][field] = value.clone();
+        }
+        world.settle();
+        world.0.lock().object["metadata"]["deletionTimestamp"] = "2026-01-02T03:04:05Z".into();
+        world.settle();
+        assert!(world.taken().is_empty(), "{name}");
+        assert_eq!(
+            world.0.lock().object["metadata"]["finalizers"],
+            json!([]),
+            "{name}"
+        );
+    }
+    // Node groups of EKS go first, the console's too.
+    let mut upstream = there();
+    upstream["nodeGroups"] = json!([{"nodegroupName": "a"}, {"nodegroupName": "console"}]);
+    let world = Shared::new(&json!({}), Some(upstream));
+    world.settle();
+    world.0.lock().object["metadata"]["deletionTimestamp"] = "2026-01-02T03:04:05Z".into();
+    world.settle();
+    let want = ["delete pool a", "delete pool console", "delete the cluster"];
+    assert_eq!(world.taken(), want);
+}
+
+/// Regression: a cluster that somebody else had made under the name was taken over, and deleted with the object.
+#[test]
+fn somebody_elses_cluster_is_left_alone() {
+    let begun = || {
+        let world = Shared::new(&json!({"supportType": "EXTENDED"}), Some(there()));
+        world.0.lock().object["status"] = Value::Null;
+        world.settle();
+        let synced = world.condition("Synced");
+        assert_eq!(synced["reason"], "Exists");
+        assert_eq!(
+            synced["message"],
+            "spec.eksConfig.displayName: a cluster c exists already in r; set imported: true to adopt it"
+        );
+        world
+    };
+    let world = begun();
+    world.0.lock().object["metadata"]["deletionTimestamp"] = "2026-01-02T03:04:05Z".into();
+    world.settle();
+    assert_eq!(world.0.lock().object["metadata"]["finalizers"], json!([]));
+    assert!(world.taken().is_empty(), "{:?}", world.taken());
+
+    let world = begun();
+    world.edit("imported", json!(true));
+    world.settle();
+    assert_eq!(world.condition("Synced")["status"], "True");
+    assert_eq!(world.taken(), ["update upgradePolicy"], "it is adopted");
+
+    // The name is free again.
+    let world = begun();
+    world.0.lock().upstream = None;
+    world.settle();
+    assert_eq!(world.taken(), ["create the cluster"]);
+
+    // Somebody was quicker by a moment: the request was refused.
+    let world = Shared::new(&json!({}), None);
+    world.refuse(Class::Exists);
+    world.turn();
+    world.0.lock().upstream = Some(there());
+    world.0.lock().now = "2026-01-02T03:06:05Z".parse().expect("a time");
+    world.settle();
+    assert_eq!(world.condition("Synced")["reason"], "Exists");
+    assert!(world.taken().is_empty(), "{:?}", world.taken());
+}
+
+/// Regression: while an operation ran, for hours perhaps, nobody saw what the cloud showed.
+#[test]
+fn the_cloud_is_read_while_an_operation_runs() {
+    let world = Shared::new(&json!({}), Some(there()));
+    world.settle();
+    world.edit("supportType", json!("EXTENDED"));
+    world.turn();
+    world.0.lock().taken[0].2 = 10;
+    world.console("loggingTypes", json!(["api"]));
+    world.turn();
+    assert_eq!(
+        world.status("/eksStatus/upstreamSpec/loggingTypes"),
+        json!([])
+    );
+    world.0.lock().now = "2026-01-02T03:10:05Z".parse().expect("a time");
+    world.turn();
+    assert_eq!(
+        world.status("/eksStatus/upstreamSpec/loggingTypes"),
+        json!(["api"])
+    );
+    assert_eq!(world.status("/lastRefreshTime"), "2026-01-02T03:10:05Z");
+    assert_eq!(
+        world.config("loggingTypes"),
+        json!([]),
+        "nothing is adopted"
+    );
+    world.settle();
+    assert_eq!(world.config("loggingTypes"), json!(["api"]));
+    assert_eq!(world.taken(), ["update upgradePolicy"]);
+}
+
+/// Regression: an operation that the cloud never ended was asked after every 15 seconds for ever, and nobody was told
+/// (eks-operator#82, rancher#32707).
+#[test]
+fn an_operation_that_never_ends_is_told_of() {
+    let world = Shared::new(&json!({}), Some(there()));
+    world.settle();
+    world.edit("supportType", json!("EXTENDED"));
+    world.turn();
+    world.0.lock().taken[0].2 = 10;
+    let at = |time: &str| {
+        world.0.lock().now = time.parse().expect("a time");
+        let turn = world.turn().expect("it ends");
+        let told = turn.told.into_iter().map(|told| told.reason);
+        (turn.again, told.collect::<Vec<_>>())
+    };
+    let (soon, late) = (Duration::from_secs(15), Duration::from_mins(5));
+    assert_eq!(at("2026-01-02T04:04:04Z"), (Some(soon), vec![]));
+    assert_eq!(at("2026-01-02T04:04:05Z"), (Some(late), vec!["Overdue"]));
+    assert_eq!(at("2026-01-02T05:04:05Z"), (Some(late), vec![]), "once");
+    let updating = world.condition("Updating");
+    assert_eq!(updating["reason"], "Overdue");
+    assert_eq!(
+        updating["message"],
+        "update upgradePolicy: runs since 2026-01-02T03:04:05Z, and 1 h are more than enough"
+    );
+    world.settle();
+    assert_eq!(world.condition("Updating")["status"], "False");
+    assert_eq!(world.upstream("supportType"), "EXTENDED");
+}
+
+/// Regression: some clouds have one code for what is busy and for what they will never do. That was asked for every 30 seconds for
+/// ever, and nobody was told why.
+#[test]
+fn a_cloud_that_is_always_busy_is_told_of() {
+    let world = Shared::new(&json!({}), Some(there()));
+    world.settle();
+    world.edit("supportType", json!("EXTENDED"));
+    let at = |time: &str| {
+        world.refuse(Class::Busy);
+        world.0.lock().now = time.parse().expect("a time");
+        let turn = world.turn().expect("it ends");
+        let told = turn.told.into_iter().map(|told| told.reason);
+        (turn.again, told.collect::<Vec<_>>())
+    };
+    let soon = Some(Duration::from_secs(30));
+    assert_eq!(at("2026-01-02T03:04:05Z"), (soon, vec![]));
+    assert_eq!(at("2026-01-02T03:14:04Z"), (soon, vec![]));
+    let minutes = |minutes| Some(Duration::from_mins(minutes));
+    let failed = vec!["PushFailed"];
+    assert_eq!(at("2026-01-02T03:14:05Z"), (minutes(1), failed.clone()));
+    assert_eq!(at("2026-01-02T03:15:05Z"), (minutes(2), failed));
+    assert_eq!(
+        world.condition("Synced")["message"],
+        "supportType: SomeCode: the cloud's own words"
+    );
+    world.0.lock().now = "2026-01-02T03:17:05Z".parse().expect("a time");
+    world.settle();
+    assert_eq!(world.upstream("supportType"), "EXTENDED");
+    assert_eq!(world.condition("Synced")["status"], "True");
+}
+
+/// Regression: a credential of another account shows no cluster of the name, and its object went while it ran on; or it shows
+/// another one, which went in its place.
+#[test]
+fn another_account_says_nothing() {
+    for upstream in [None, Some(there())] {
+        let world = Shared::new(&json!({}), Some(there()));
+        world.0.lock().account = "ours".into();
+        world.settle();
+        world.0.lock().account = "theirs".into();
+        let ours = std::mem::replace(&mut world.0.lock().upstream, upstream);
+        world.settle();
+        let synced = world.condition("Synced");
+        assert_eq!(synced["reason"], "OtherAccount");
+        world.0.lock().object["metadata"]["deletionTimestamp"] = "2026-01-02T03:04:05Z".into();
+        world.settle();
+        assert!(world.taken().is_empty(), "{:?}", world.taken());
+        let finalizers = world.0.lock().object["metadata"]["finalizers"].clone();
+        assert_ne!(finalizers, json!([]), "it is held");
+        {
+            let mut world = world.0.lock();
+            (world.account, world.upstream) = ("ours".into(), ours);
+        }
+        world.settle();
+        assert_eq!(world.taken(), ["delete the cluster"]);
+    }
+}
+
+/// Regression: the cluster that was made here is gone, and somebody made another one of its name: that one was taken for it.
+#[test]
+fn a_cluster_that_took_the_place_of_ours_is_left_alone() {
+    for is_deleted in [false, true] {
+        let world = Shared::new(&json!({}), Some(there()));
+        world.0.lock().instance = "1".into();
+        world.settle();
+        assert_eq!(world.condition("Synced")["status"], "True");
+        world.0.lock().instance = "2".into();
+        if is_deleted {
+            world.0.lock().object["metadata"]["deletionTimestamp"] = "2026-01-02T03:04:05Z".into();
+        }
+        world.settle();
+        assert!(world.taken().is_empty(), "{:?}", world.taken());
+        if is_deleted {
+            assert_eq!(world.0.lock().object["metadata"]["finalizers"], json!([]));
+        } else {
+            assert_eq!(world.condition("Synced")["reason"], "Exists");
+        }
+    }
+}
+
+/// Regression: a cluster that somebody made while a change of ours ran in the one before it was taken for ours after that.
+#[test]
+fn a_cluster_may_be_replaced_while_an_operation_runs() {
+    let world = Shared::new(&json!({}), Some(there()));
+    world.0.lock().instance = "1".into();
+    world.settle();
+    world.edit("supportType", json!("EXTENDED"));
+    world.turn();
+    {
+        let mut world = world.0.lock();
+        world.taken[0].2 = 3;
+        world.instance = "2".into();
+        world.now = "2026-01-02T03:14:05Z".parse().expect("a time");
+    }
+    world.settle();
+    assert_eq!(world.condition("Synced")["reason"], "Exists");
+    world.0.lock().object["metadata"]["deletionTimestamp"] = "2026-01-02T03:04:05Z".into();
+    world.settle();
+    assert_eq!(world.taken(), ["update upgradePolicy"], "it is not deleted");
+}
+
+/// Regression: after a request that never reached the cloud, whatever was made under the name later counted as made here, and
+/// would have gone with the object.
+#[test]
+fn what_was_asked_for_in_vain_makes_nothing_ours() {
+    type Case = fn(&Shared);
+    let later = |world: &Shared, time: &str| {
+        let mut world = world.0.lock();
+        world.upstream = Some(there());
+        world.now = time.parse().expect("a time");
+    };
+    let table: [(_, Case); 2] = [
+        ("the process was away for long", |_| {}),
+        ("the next request was refused", |world| {
+            world.refuse(Class::Invalid);
+            world.turn();
+        }),
+    ];
+    for (name, happens) in table {
+        let world = Shared::new(&json!({}), None);
+        world.0.lock().steps = Some(5);
+        assert!(world.turn().is_none(), "{name}: it dies before it sends");
+        assert!(!world.status("/created").is_null(), "{name}: it is written");
+        world.0.lock().steps = None;
+        happens(&world);
+        later(&world, "2026-01-02T04:04:05Z");
+        world.settle();
+        assert_eq!(world.condition("Synced")["reason"], "Exists", "{name}");
+        assert!(world.taken().is_empty(), "{name}: {:?}", world.taken());
+    }
+}
+
+/// Regression: a request whose answer was lost was carried out after the next one had been refused. The cluster was taken for
+/// somebody else's, and would have outlived its object.
+#[test]
+fn a_request_that_is_carried_out_late_makes_our_cluster() {
+    let world = Shared::new(&json!({}), None);
+    world.0.lock().steps = Some(5);
+    assert!(world.turn().is_none(), "nobody knows whether it was sent");
+    world.0.lock().steps = None;
+    world.refuse(Class::Invalid);
+    world.turn();
+    assert!(world.status("/created").is_null());
+    let asked = world.status("/asked");
+    assert_eq!(asked.as_array().map(Vec::len), Some(1), "{asked}");
+    {
+        let mut world = world.0.lock();
+        world.upstream = Some(there());
+        world.made_by = asked[0].as_str().expect("a token").to_owned();
+        world.now = "2026-01-02T04:04:05Z".parse().expect("a time");
+    }
+    world.settle();
+    assert_eq!(world.condition("Synced")["status"], "True");
+    world.0.lock().object["metadata"]["deletionTimestamp"] = "2026-01-02T04:04:05Z".into();
+    world.settle();
+    assert_eq!(world.taken(), ["delete the cluster"]);
+}
+
+/// Regression: a creation that one account had refused kept the object from another one.
+#[test]
+fn another_account_may_be_tried_while_nothing_was_made() {
+    let world = Shared::new(&json!({}), None);
+    world.0.lock().account = "poor".into();
+    world.refuse(Class::Quota);
+    world.turn();
+    // It waits for its next attempt.
+    world.turn();
+    {
+        let mut world = world.0.lock();
+        world.account = "rich".into();
+        world.now = "2026-01-02T03:06:05Z".parse().expect("a time");
+    }
+    world.settle();
+    assert_eq!(world.taken(), ["create the cluster"]);
+    assert_eq!(world.condition("Synced")["status"], "True");
+}
+
+/// Whatever the step at which the process dies, and whether the answer is lost or not: a cluster that was made here is ours,
+/// and goes with its object.
+#[test]
+fn a_cluster_that_was_made_here_stays_ours() {
+    for is_lost in [false, true] {
+        for steps in 0..20 {
+            let world = Shared::new(&json!({}), None);
+            world.0.lock().steps = Some(steps);
+            if is_lost {
+                world.refuse(Class::Unanswered);
+            }
+            while world.turn().is_some() && world.0.lock().upstream.is_none() {}
+            world.0.lock().steps = None;
+            world.settle();
+            assert_eq!(
+                world.condition("Synced")["status"],
+                "True",
+                "step {steps}, lost {is_lost}"
+            );
+            world.0.lock().object["metadata"]["deletionTimestamp"] = "2026-01-02T03:04:05Z".into();
+            world.settle();
+            assert_eq!(
+                world.taken(),
+                ["create the cluster", "delete the cluster"],
+                "step {steps}, lost {is_lost}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_cloud_without_a_client() {
+    let world = Shared::new(&json!({}), Some(there()));
+    let object = world.0.lock().object.clone();
+    let error = CloudError {
+        class: Class::Credentials,
+        code: "NoSecret".into(),
+        message: "the Secret is not there".into(),
+        retry_after: None,
+    };
+    let now = world.0.lock().now;
+    let mut ledger = world.clone();
+    let (_, ended) = block_on(turn(object, Err(error), &mut ledger, "t", now));
+    ended.expect("it is written");
+    assert_eq!(world.condition("CredentialsValid")["status"], "False");
+    world.settle();
+    assert_eq!(world.condition("CredentialsValid")["status"], "True");
+}

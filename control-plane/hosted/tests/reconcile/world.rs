@@ -1,0 +1,330 @@
+//! A cloud that takes its time, and a ledger that may be cut off at any step.
+
+use std::sync::Arc;
+
+use evenkeel_hosted::{
+    operation::Operation,
+    provider::{Access, Activity, Class, Cloud, CloudError, Found, Observation, Progress, Started},
+    reconcile::{Ledger, Part, Turn, WriteError, turn},
+};
+use futures::{FutureExt, future::BoxFuture};
+use jiff::Timestamp;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+
+/// What there is besides the pass: the stored object, the cloud, and how many more steps are taken before a crash.
+#[derive(Default)]
+pub struct World {
+    pub object: Value,
+    pub version: u64,
+    pub upstream: Option<Value>,
+    /// Which cluster of its name it is.
+    pub instance: String,
+    /// The token of the request that made it, as it tells it.
+    pub made_by: String,
+    /// Whose credential is used.
+    pub account: String,
+    /// The operations that the cloud took: token, operation, polls that are left.
+    pub taken: Vec<(String, Operation, usize)>,
+    /// Tokens of those that have had their effect.
+    pub done: Vec<String>,
+    /// What the next request is answered with.
+    pub refusal: Option<CloudError>,
+    /// Steps before everything ends; `None`: it never does.
+    pub steps: Option<usize>,
+    pub turns: u64,
+    pub now: Timestamp,
+}
+
+impl World {
+    /// One step of the process; false: it is dead.
+    fn step(&mut self) -> bool {
+        match &mut self.steps {
+            None => true,
+            Some(0) => false,
+            Some(left) => {
+                *left -= 1;
+                true
+            }
+        }
+    }
+
+    fn apply(&mut self, operation: &Operation) {
+        match operation {
+            Operation::CreateCluster { config } => {
+                let mut upstream = config.clone();
+                for (field, value) in [("tags", json!({})), ("loggingTypes", json!([]))] {
+                    if upstream[field].is_null() {
+                        upstream[field] = value;
+                    }
+                }
+                self.upstream = Some(upstream);
+            }
+            Operation::DeleteCluster => self.upstream = None,
+            Operation::UpdateCluster { changes, .. } => {
+                let upstream = self.upstream.as_mut().expect("a cluster");
+                for change in changes {
+                    let path = change.path.to_string();
+                    match path
+                        .strip_prefix("tags[")
+                        .and_then(|rest| rest.strip_suffix(']'))
+                    {
+                        Some(key) => upstream["tags"][key] = change.to.clone().unwrap_or_default(),
+                        None => upstream[path.as_str()] = change.to.clone().unwrap_or_default(),
+                    }
+                }
+            }
+            Operation::DeletePool { name } => {
+                let upstream = self.upstream.as_mut().expect("a cluster");
+                let pools = upstream["nodeGroups"].as_array_mut().expect("groups");
+                pools.retain(|pool| pool["nodegroupName"] != name.as_str());
+            }
+            other => panic!("{other:?} is not in these tests"),
+        }
+    }
+}
+
+#[derive(Clone, Default)]
+pub struct Shared(pub Arc<Mutex<World>>);
+
+fn dead<T: 'static>() -> BoxFuture<'static, T> {
+    std::future::pending().boxed()
+}
+
+impl Cloud for Shared {
+    fn observe(&self) -> BoxFuture<'_, Result<Option<Observation>, CloudError>> {
+        let mut world = self.0.lock();
+        if !world.step() {
+            return dead();
+        }
+        let busy = world
+            .taken
+            .iter()
+            .find(|(token, ..)| !world.done.contains(token));
+        let activity = busy.map_or(Activity::Idle, |_| Activity::Busy("UPDATING".into()));
+        let seen = world.upstream.clone().map(|upstream| Observation {
+            upstream,
+            activity,
+            account: world.account.clone(),
+            instance: world.instance.clone(),
+            made_by: world.made_by.clone(),
+            ..Observation::default()
+        });
+        async { Ok(seen) }.boxed()
+    }
+
+    fn start<'a>(
+        &'a self,
+        operation: &'a Operation,
+        _: Option<&'a Observation>,
+        token: &'a str,
+    ) -> BoxFuture<'a, Result<Started, CloudError>> {
+        let mut world = self.0.lock();
+        if !world.step() {
+            return dead();
+        }
+        let refusal = world.refusal.take();
+        let takes = refusal
+            .as_ref()
+            .is_none_or(|refusal| refusal.class == Class::Unanswered);
+        if takes {
+            world.taken.push((token.to_owned(), operation.clone(), 1));
+        }
+        if !world.step() {
+            return dead();
+        }
+        let answer = match refusal {
+            Some(error) => Err(error),
+            None => Ok(Started::Running(token.to_owned())),
+        };
+        async { answer }.boxed()
+    }
+
+    fn poll<'a>(
+        &'a self,
+        operation: &'a Operation,
+        id: &'a str,
+    ) -> BoxFuture<'a, Result<Progress, CloudError>> {
+        let mut world = self.0.lock();
+        if !world.step() {
+            return dead();
+        }
+        let taken = world
+            .taken
+            .iter_mut()
+            .find(|(token, ..)| token == id)
+            .expect("it is known");
+        let answer = if taken.2 > 0 {
+            taken.2 -= 1;
+            Progress::Running(None)
+        } else {
+            if !world.done.contains(&id.to_owned()) {
+                world.apply(operation);
+                world.done.push(id.to_owned());
+            }
+            Progress::Succeeded
+        };
+        async { Ok(answer) }.boxed()
+    }
+
+    fn find<'a>(
+        &'a self,
+        _: &'a Operation,
+        token: &'a str,
+    ) -> BoxFuture<'a, Result<Found, CloudError>> {
+        let mut world = self.0.lock();
+        if !world.step() {
+            return dead();
+        }
+        let found = world.taken.iter().any(|(known, ..)| known == token);
+        let answer = if found {
+            Found::Running(token.to_owned())
+        } else {
+            Found::Nothing
+        };
+        async { Ok(answer) }.boxed()
+    }
+
+    fn account(&self) -> BoxFuture<'_, Result<String, CloudError>> {
+        let account = self.0.lock().account.clone();
+        async { Ok(account) }.boxed()
+    }
+
+    fn access(&self) -> BoxFuture<'_, Result<Access, CloudError>> {
+        dead()
+    }
+}
+
+impl Ledger for Shared {
+    fn save<'a>(
+        &'a mut self,
+        object: &'a Value,
+        part: Part,
+    ) -> BoxFuture<'a, Result<Value, WriteError>> {
+        let mut world = self.0.lock();
+        if !world.step() {
+            return dead();
+        }
+        if object["metadata"]["resourceVersion"] != world.object["metadata"]["resourceVersion"] {
+            return async { Err(WriteError::Overtaken) }.boxed();
+        }
+        // The server takes what only creation decides when it is so in the cloud, as the status tells it.
+        let groups = |object: &Value| object["spec"]["eksConfig"]["securityGroups"].clone();
+        let (old, new) = (groups(&world.object), groups(object));
+        let known = &world.object["status"]["eksStatus"]["upstreamSpec"]["securityGroups"];
+        if part == Part::Main && !old.is_null() && new != old && new != *known {
+            let words = "securityGroups: field is immutable".to_owned();
+            return async { Err(WriteError::Failed(words)) }.boxed();
+        }
+        if part == Part::Main && object["spec"]["eksConfig"]["loggingTypes"][0] == "odd" {
+            let words = "loggingTypes: odd is none".to_owned();
+            return async { Err(WriteError::Failed(words)) }.boxed();
+        }
+        let mut stored = object.clone();
+        let (kept, from) = match part {
+            Part::Main => ("status", world.object["status"].clone()),
+            Part::Status => ("spec", world.object["spec"].clone()),
+        };
+        stored[kept] = from;
+        world.version += 1;
+        stored["metadata"]["resourceVersion"] = world.version.to_string().into();
+        world.object = stored.clone();
+        if !world.step() {
+            return dead();
+        }
+        async { Ok(stored) }.boxed()
+    }
+}
+
+impl Shared {
+    /// A cluster that is in the cloud was made for the object.
+    pub fn new(config: &Value, upstream: Option<Value>) -> Self {
+        let world = Self::default();
+        let mut whole = json!({"displayName": "c", "region": "r", "imported": false});
+        for (field, value) in config.as_object().expect("a config") {
+            whole[field] = value.clone();
+        }
+        {
+            let mut world = world.0.lock();
+            let status = upstream.as_ref().map(|_| json!({"created": "t0"}));
+            world.object = json!({"metadata": {"name": "c", "resourceVersion": "0"}, "spec": {"eksConfig": whole}, "status": status});
+            world.upstream = upstream;
+            world.now = "2026-01-02T03:04:05Z".parse().expect("a time");
+        }
+        world
+    }
+
+    /// A pass; `None`: the process died in it.
+    pub fn turn(&self) -> Option<Turn> {
+        let (object, token, now) = {
+            let mut world = self.0.lock();
+            world.turns += 1;
+            (world.object.clone(), format!("t{}", world.turns), world.now)
+        };
+        let cloud: Box<dyn Cloud> = Box::new(self.clone());
+        let mut ledger = self.clone();
+        let pass = turn(object, Ok(cloud), &mut ledger, &token, now);
+        let (turn, ended) = pass.now_or_never()?;
+        ended.expect("nobody else writes");
+        Some(turn)
+    }
+
+    pub fn settle(&self) {
+        for _ in 0..12 {
+            self.turn().expect("nothing dies any more");
+        }
+    }
+
+    pub fn edit(&self, field: &str, value: Value) {
+        let mut world = self.0.lock();
+        world.version += 1;
+        world.object["metadata"]["resourceVersion"] = world.version.to_string().into();
+        world.object["spec"]["eksConfig"][field] = value;
+    }
+
+    pub fn console(&self, field: &str, value: Value) {
+        self.0.lock().upstream.as_mut().expect("a cluster")[field] = value;
+    }
+
+    pub fn config(&self, field: &str) -> Value {
+        self.0.lock().object["spec"]["eksConfig"][field].clone()
+    }
+
+    pub fn upstream(&self, field: &str) -> Value {
+        self.0.lock().upstream.as_ref().expect("a cluster")[field].clone()
+    }
+
+    pub fn status(&self, pointer: &str) -> Value {
+        self.0.lock().object["status"]
+            .pointer(pointer)
+            .cloned()
+            .unwrap_or_default()
+    }
+
+    pub fn condition(&self, type_: &str) -> Value {
+        let conditions = self.status("/conditions");
+        let mut conditions = conditions.as_array().expect("conditions").iter();
+        conditions
+            .find(|condition| condition["type"] == type_)
+            .cloned()
+            .unwrap_or_default()
+    }
+
+    pub fn taken(&self) -> Vec<String> {
+        self.0
+            .lock()
+            .taken
+            .iter()
+            .map(|(_, operation, _)| operation.title())
+            .collect()
+    }
+
+    pub fn refuse(&self, class: Class) {
+        self.0.lock().refusal = Some(CloudError {
+            class,
+            code: "SomeCode".into(),
+            message: "the cloud's own words".into(),
+            retry_after: None,
+        });
+    }
+}

@@ -1,0 +1,237 @@
+//! Addresses and ranges of addresses, spelled so that every program reads the same ones.
+
+use std::net::IpAddr;
+
+use crate::field_errors::{Faults, Place};
+
+impl Faults {
+    /// An address.
+    pub fn address(&mut self, at: Place<'_>, text: &str) {
+        match text.parse::<IpAddr>() {
+            Ok(IpAddr::V6(address)) if address.to_ipv4_mapped().is_some() => {
+                self.invalid(at, text, "must not be an IPv4-mapped IPv6 address");
+            }
+            Ok(_) => {}
+            Err(_) if without_zeros(text).parse::<IpAddr>().is_ok() => {
+                self.invalid(at, text, "must not have leading 0s");
+            }
+            Err(_) => {
+                let why = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)";
+                self.invalid(at, text, why);
+            }
+        }
+    }
+
+    /// An address that others may send to.
+    pub fn reachable(&mut self, at: Place<'_>, text: &str) {
+        let Ok(address) = text.parse::<IpAddr>() else {
+            return;
+        };
+        let (is_local, is_local_group) = match address {
+            IpAddr::V4(address) => {
+                let group = address.octets()[..3] == [224, 0, 0];
+                (address.is_link_local(), group)
+            }
+            IpAddr::V6(address) => {
+                let group = address.segments()[0] & 0xff0f == 0xff02;
+                (address.is_unicast_link_local(), group)
+            }
+        };
+        let unspecified = format!("may not be unspecified ({text})");
+        for (is_wrong, why) in [
+            (address.is_unspecified(), unspecified.as_str()),
+            (
+                address.is_loopback(),
+                "may not be in the loopback range (127.0.0.0/8, ::1/128)",
+            ),
+            (
+                is_local,
+                "may not be in the link-local range (169.254.0.0/16, fe80::/10)",
+            ),
+            (
+                is_local_group,
+                "may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)",
+            ),
+        ] {
+            if is_wrong {
+                self.invalid(at, text, why);
+            }
+        }
+    }
+
+    /// A range of addresses.
+    pub fn address_range(&mut self, at: Place<'_>, text: &str) {
+        let strict = range_of(text);
+        match strict.or_else(|| range_of(&without_zeros(text))) {
+            None => {
+                let why = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)";
+                self.invalid(at, text, why);
+            }
+            Some(_) if strict.is_none() => {
+                let why = "must not have leading 0s in IP or prefix length";
+                self.invalid(at, text, why);
+            }
+            Some((IpAddr::V6(address), _)) if address.to_ipv4_mapped().is_some() => {
+                self.invalid(at, text, "must not have an IPv4-mapped IPv6 address");
+            }
+            Some((address, length)) if bits(address) != masked(address, length) => {
+                self.invalid(at, text, "must not have bits set beyond the prefix length");
+            }
+            Some(_) => {}
+        }
+    }
+}
+
+/// An address, though not every program may read it alike.
+fn loosely(text: &str) -> Option<IpAddr> {
+    let strictly = text.parse::<IpAddr>();
+    strictly.or_else(|_| without_zeros(text).parse()).ok()
+}
+
+/// Whether a text is an address, however it is spelled.
+pub fn is_address(text: &str) -> bool {
+    loosely(text).is_some()
+}
+
+/// Says how an address is usually spelled, where it is spelled otherwise.
+pub fn unusual(at: Place<'_>, text: &str) -> Option<String> {
+    match (text.parse::<IpAddr>(), loosely(text)?) {
+        (Ok(IpAddr::V4(_)), _) => None,
+        (Ok(IpAddr::V6(address)), _) if address.to_ipv4_mapped().is_none() => {
+            let usual = address.to_string();
+            (usual != text).then(|| {
+                format!(
+                    "{at}: IPv6 address {text:?} should be in RFC 5952 canonical format ({usual:?})"
+                )
+            })
+        }
+        (_, address) => {
+            let usual = address.to_canonical();
+            Some(format!(
+                "{at}: non-standard IP address {text:?} is invalid: use \"{usual}\""
+            ))
+        }
+    }
+}
+
+/// The same for a range of addresses.
+pub fn unusual_range(at: Place<'_>, text: &str) -> Option<String> {
+    let (address, length) = range_of(text)?;
+    let usual = format!("{address}/{length}");
+    (address.is_ipv6() && usual != text).then(|| {
+        format!("{at}: IPv6 CIDR value {text:?} should be in RFC 5952 canonical format ({usual:?})")
+    })
+}
+
+/// An IPv4 address or a range without the zeros that some read as the sign of octal numbers.
+fn without_zeros(text: &str) -> String {
+    let (address, length) = match text.split_once('/') {
+        Some((address, length)) => (address, Some(length)),
+        None => (text, None),
+    };
+    let short = |number: &str| match number.trim_start_matches('0') {
+        "" if !number.is_empty() => "0".to_owned(),
+        rest => rest.to_owned(),
+    };
+    let address = if address.contains(':') {
+        address.to_owned()
+    } else {
+        address.split('.').map(short).collect::<Vec<_>>().join(".")
+    };
+    match length {
+        Some(length) => format!("{address}/{}", short(length)),
+        None => address,
+    }
+}
+
+/// The address and the prefix length of a range.
+pub fn range_of(text: &str) -> Option<(IpAddr, u32)> {
+    let (address, length) = text.split_once('/')?;
+    let address = address.parse::<IpAddr>().ok()?;
+    let is_plain = length == "0" || !length.starts_with(['0', '+']);
+    let length = length.parse::<u32>().ok().filter(|_| is_plain)?;
+    (length <= width(address)).then_some((address, length))
+}
+
+fn width(address: IpAddr) -> u32 {
+    if address.is_ipv4() { 32 } else { 128 }
+}
+
+fn bits(address: IpAddr) -> u128 {
+    match address {
+        IpAddr::V4(address) => u128::from(address.to_bits()),
+        IpAddr::V6(address) => address.to_bits(),
+    }
+}
+
+/// The bits of an address within a prefix length, the others 0.
+pub fn masked(address: IpAddr, length: u32) -> u128 {
+    let beyond = width(address) - length;
+    bits(address)
+        .checked_shr(beyond)
+        .and_then(|prefix| prefix.checked_shl(beyond))
+        .unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn found(check: impl FnOnce(&mut Faults)) -> String {
+        let mut faults = Faults::default();
+        check(&mut faults);
+        let texts = faults.found().into_iter().map(|fault| fault.to_string());
+        texts.collect()
+    }
+
+    #[test]
+    fn addresses_have_one_reading() {
+        for (text, fault) in [
+            ("10.0.0.1", ""),
+            ("::1", ""),
+            ("FE80::0abc", ""),
+            ("010.0.0.1", "leading 0s"),
+            ("::ffff:1.2.3.4", "IPv4-mapped"),
+            ("10.0.0", "valid IP"),
+            ("", "valid IP"),
+        ] {
+            let found = found(|faults| faults.address(Place::Root("a"), text));
+            assert_eq!(found.is_empty(), fault.is_empty(), "{text}: {found}");
+            assert!(found.contains(fault), "{text}: {found}");
+        }
+        for (text, fault) in [
+            ("10.0.0.0/8", ""),
+            ("0.0.0.0/0", ""),
+            ("::/0", ""),
+            ("2001:db8::/64", ""),
+            ("10.0.0.1/8", "bits set"),
+            ("10.0.0.0/08", "leading 0s"),
+            ("010.0.0.0/8", "leading 0s"),
+            ("10.0.0.0/33", "valid CIDR"),
+            ("10.0.0.0", "valid CIDR"),
+        ] {
+            let found = found(|faults| faults.address_range(Place::Root("a"), text));
+            assert_eq!(found.is_empty(), fault.is_empty(), "{text}: {found}");
+            assert!(found.contains(fault), "{text}: {found}");
+        }
+    }
+
+    #[test]
+    fn unusual_spellings_are_told() {
+        let at = Place::Root("a");
+        for (text, usual) in [
+            ("10.0.0.1", ""),
+            ("2001:db8::1", ""),
+            ("2001:DB8:0::1", "\"2001:db8::1\""),
+            ("010.0.0.1", "use \"10.0.0.1\""),
+            ("::ffff:1.2.3.4", "use \"1.2.3.4\""),
+            ("x", ""),
+        ] {
+            let told = unusual(at, text).unwrap_or_default();
+            assert_eq!(told.is_empty(), usual.is_empty(), "{text}: {told}");
+            assert!(told.contains(usual), "{text}: {told}");
+        }
+        assert_eq!(unusual_range(at, "2001:db8::/64"), None);
+        assert!(unusual_range(at, "2001:DB8::/64").is_some());
+    }
+}

@@ -1,0 +1,357 @@
+//! `admissionregistration.k8s.io/v1`: webhooks and policies, as templates. They are judged where they are sent; this server
+//! calls nobody.
+
+mod client;
+mod matching;
+mod policy;
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use evenkeel_api::kind::{Column, Kind, KindScope, Strategy, Subresource};
+use evenkeel_shared::{field::FieldError, validate::names};
+use serde_json::{Value, json};
+
+use super::{conditions::conditions, warnings};
+use crate::{
+    builtin,
+    column::{age, shown},
+    field_errors::{Faults, Place, each},
+    json,
+    json::{at, child, drop_nothing, fill, items, list, text, word},
+    status,
+};
+
+/// All six.
+pub fn kinds() -> Vec<Kind> {
+    let of = |kind, plural, singular, strategy: Arc<dyn Strategy>, columns: Vec<Column>| Kind {
+        categories: &["api-extensions"],
+        scope: KindScope::Cluster,
+        generation: true,
+        rechecked: true,
+        columns: columns.into_iter().chain([age()]).collect(),
+        strategy,
+        ..builtin("admissionregistration.k8s.io", "v1", kind, plural, singular)
+    };
+    let hooks = || {
+        vec![shown(
+            "Webhooks",
+            "integer",
+            "Webhooks indicates the number of webhooks registered in this configuration",
+            |object, _| items(object, "/webhooks").len().into(),
+        )]
+    };
+    let parts: Vec<Subresource> = vec![status()];
+    vec![
+        of(
+            "MutatingAdmissionPolicy",
+            "mutatingadmissionpolicies",
+            "mutatingadmissionpolicy",
+            Arc::new(Policy { rules: "mutations" }),
+            vec![
+                shown(
+                    "Mutations",
+                    "integer",
+                    "Mutation indicates the number of mutations rules defined in this configuration",
+                    |object, _| items(object, "/spec/mutations").len().into(),
+                ),
+                parameter_kind(),
+            ],
+        ),
+        of(
+            "MutatingAdmissionPolicyBinding",
+            "mutatingadmissionpolicybindings",
+            "mutatingadmissionpolicybinding",
+            Arc::new(Binding { acts: false }),
+            binding_columns(),
+        ),
+        of(
+            "MutatingWebhookConfiguration",
+            "mutatingwebhookconfigurations",
+            "mutatingwebhookconfiguration",
+            Arc::new(Webhooks { mutating: true }),
+            hooks(),
+        ),
+        Kind {
+            subresources: parts,
+            ..of(
+                "ValidatingAdmissionPolicy",
+                "validatingadmissionpolicies",
+                "validatingadmissionpolicy",
+                Arc::new(Policy {
+                    rules: "validations",
+                }),
+                vec![
+                    shown(
+                        "Validations",
+                        "integer",
+                        "Validations indicates the number of validation rules defined in this configuration",
+                        |object, _| items(object, "/spec/validations").len().into(),
+                    ),
+                    parameter_kind(),
+                ],
+            )
+        },
+        of(
+            "ValidatingAdmissionPolicyBinding",
+            "validatingadmissionpolicybindings",
+            "validatingadmissionpolicybinding",
+            Arc::new(Binding { acts: true }),
+            binding_columns(),
+        ),
+        of(
+            "ValidatingWebhookConfiguration",
+            "validatingwebhookconfigurations",
+            "validatingwebhookconfiguration",
+            Arc::new(Webhooks { mutating: false }),
+            hooks(),
+        ),
+    ]
+}
+
+fn parameter_kind() -> Column {
+    shown(
+        "ParamKind",
+        "string",
+        "ParamKind specifies the kind of resources used to parameterize this policy",
+        |object, _| match at(object, "/spec/paramKind") {
+            Value::Null => "<unset>".into(),
+            kind => format!("{}/{}", text(kind, "/apiVersion"), text(kind, "/kind")).into(),
+        },
+    )
+}
+
+fn binding_columns() -> Vec<Column> {
+    vec![
+        shown(
+            "PolicyName",
+            "string",
+            "PolicyName indicates the policy definition which the policy binding binded to",
+            |object, _| text(object, "/spec/policyName").into(),
+        ),
+        shown(
+            "ParamRef",
+            "string",
+            "ParamRef indicates the param resource which sets the configuration param",
+            |object, _| {
+                let reference = at(object, "/spec/paramRef");
+                match (text(reference, "/namespace"), text(reference, "/name")) {
+                    (_, "") => "<unset>".into(),
+                    ("", name) => format!("*/{name}").into(),
+                    (namespace, name) => format!("{namespace}/{name}").into(),
+                }
+            },
+        ),
+    ]
+}
+
+/// What requests are matched by, where nothing is said.
+fn fill_matching(of: &mut Value) {
+    fill(of, "matchPolicy", "Equivalent");
+    fill(of, "namespaceSelector", json!({}));
+    fill(of, "objectSelector", json!({}));
+    for field in ["rules", "resourceRules", "excludeResourceRules"] {
+        for rule in json::each(of, field) {
+            fill(rule, "scope", "*");
+        }
+    }
+}
+
+const FAILURE: [&str; 2] = ["Fail", "Ignore"];
+
+struct Webhooks {
+    mutating: bool,
+}
+
+impl Strategy for Webhooks {
+    fn default(&self, object: &mut Value) {
+        drop_nothing(object);
+        for hook in json::each(object, "webhooks") {
+            fill(hook, "failurePolicy", "Fail");
+            fill(hook, "timeoutSeconds", 10);
+            if self.mutating {
+                fill(hook, "reinvocationPolicy", "Never");
+            }
+            fill_matching(hook);
+            let service = hook.pointer_mut("/clientConfig/service");
+            if let Some(service) = service.filter(|service| service.is_object()) {
+                fill(service, "port", 443);
+            }
+        }
+    }
+
+    fn validate(&self, object: &Value) -> Vec<FieldError> {
+        let mut faults = Faults::default();
+        let mut names = BTreeSet::new();
+        each(&object["webhooks"], Place::Root("webhooks"), |hook, at| {
+            self.hook(hook, at, &mut faults);
+            let name = word(&hook["name"]);
+            if !name.is_empty() && !names.insert(name) {
+                faults.duplicate(at.field("name"), name);
+            }
+        });
+        faults.found()
+    }
+
+    fn warnings(&self, new: &Value, _: Option<&Value>) -> Vec<String> {
+        warnings::admission(new)
+    }
+}
+
+impl Webhooks {
+    fn hook(&self, hook: &Value, at: Place<'_>, faults: &mut Faults) {
+        let (name, place) = (word(&hook["name"]), at.field("name"));
+        let wrong = names::subdomain(name);
+        if name.is_empty() {
+            faults.required(place, "");
+        } else if !wrong.is_empty() {
+            faults.invalid(place, name, &wrong.join(","));
+        } else if name.split('.').count() < 3 {
+            let why = "should be a domain with at least three segments separated by dots";
+            faults.invalid(place, name, why);
+        }
+        each(&hook["rules"], at.field("rules"), |one, at| {
+            matching::rule(one, at, faults);
+        });
+        faults.one_of(at.field("failurePolicy"), &hook["failurePolicy"], &FAILURE);
+        matching::precision(hook, at, faults);
+        let (effects, place) = (&hook["sideEffects"], at.field("sideEffects"));
+        if effects.is_null() {
+            faults.required(place, "must specify one of None, NoneOnDryRun");
+        }
+        faults.one_of(place, effects, &["None", "NoneOnDryRun"]);
+        let seconds = &hook["timeoutSeconds"];
+        if seconds
+            .as_i64()
+            .is_some_and(|seconds| !(1..=30).contains(&seconds))
+        {
+            let why = "the timeout value must be between 1 and 30 seconds";
+            faults.invalid(at.field("timeoutSeconds"), seconds.clone(), why);
+        }
+        if self.mutating {
+            let policy = &hook["reinvocationPolicy"];
+            faults.one_of(
+                at.field("reinvocationPolicy"),
+                policy,
+                &["IfNeeded", "Never"],
+            );
+        }
+        client::client(&hook["clientConfig"], at.field("clientConfig"), faults);
+        let place = at.field("matchConditions");
+        matching::conditions(&hook["matchConditions"], place, faults);
+        let (versions, place) = (
+            &hook["admissionReviewVersions"],
+            at.field("admissionReviewVersions"),
+        );
+        if list(versions).is_empty() {
+            faults.required(place, "must specify one of v1, v1beta1");
+            return;
+        }
+        let mut seen = BTreeSet::new();
+        each(versions, place, |version, at| {
+            let version = word(version);
+            if !seen.insert(version) {
+                faults.invalid(at, version, "duplicate version");
+            } else if let Some(why) = names::letter_label(version) {
+                faults.invalid(at, version, &why);
+            }
+        });
+        if !["v1", "v1beta1"].iter().any(|known| seen.contains(known)) {
+            let why = "must include at least one of v1, v1beta1";
+            faults.invalid(place, versions.clone(), why);
+        }
+    }
+}
+
+struct Policy {
+    /// Where its rules are.
+    rules: &'static str,
+}
+
+impl Strategy for Policy {
+    fn default(&self, object: &mut Value) {
+        drop_nothing(object);
+        let Some(spec) = child(object, "spec") else {
+            return;
+        };
+        fill(spec, "failurePolicy", "Fail");
+        if spec["matchConstraints"].is_object() {
+            fill_matching(&mut spec["matchConstraints"]);
+        }
+    }
+
+    fn validate(&self, object: &Value) -> Vec<FieldError> {
+        let (spec, at, mut faults) = (&object["spec"], Place::Root("spec"), Faults::default());
+        faults.one_of(at.field("failurePolicy"), &spec["failurePolicy"], &FAILURE);
+        let changes = self.rules == "mutations";
+        policy::common(spec, changes, at, &mut faults);
+        if changes {
+            policy::mutations(spec, at, &mut faults);
+        } else {
+            policy::validations(object, at, &mut faults);
+        }
+        faults.found()
+    }
+
+    fn check_part(&self, _: &str, new: &Value, _: &Value, errors: &mut Vec<FieldError>) {
+        let mut faults = Faults::default();
+        let place = Place::Root("status.conditions");
+        conditions(&new["status"]["conditions"], place, &mut faults);
+        errors.extend(faults.found());
+    }
+
+    fn warnings(&self, new: &Value, _: Option<&Value>) -> Vec<String> {
+        warnings::admission(new)
+    }
+}
+
+struct Binding {
+    /// Whether it says what becomes of a request that is refused.
+    acts: bool,
+}
+
+impl Strategy for Binding {
+    fn default(&self, object: &mut Value) {
+        drop_nothing(object);
+        let Some(spec) = child(object, "spec") else {
+            return;
+        };
+        if spec["matchResources"].is_object() {
+            fill_matching(&mut spec["matchResources"]);
+        }
+    }
+
+    fn validate(&self, object: &Value) -> Vec<FieldError> {
+        let (spec, at, mut faults) = (&object["spec"], Place::Root("spec"), Faults::default());
+        match word(&spec["policyName"]) {
+            "" => faults.required(at.field("policyName"), ""),
+            name => faults.subdomain(at.field("policyName"), name),
+        }
+        policy::reference(&spec["paramRef"], at.field("paramRef"), &mut faults);
+        let (matched, place) = (&spec["matchResources"], at.field("matchResources"));
+        if !matched.is_null() {
+            matching::constraints(matched, !self.acts, place, &mut faults);
+        }
+        if self.acts {
+            let (actions, place) = (&spec["validationActions"], at.field("validationActions"));
+            let mut known = BTreeSet::new();
+            each(actions, place, |action, at| {
+                faults.one_of(at, action, &["Audit", "Deny", "Warn"]);
+                if !known.insert(word(action)) {
+                    faults.duplicate(at, action.clone());
+                }
+            });
+            if known.contains("Deny") && known.contains("Warn") {
+                let why = "must not contain both Deny and Warn (repeating the same validation failure information in the API response and headers serves no purpose)";
+                faults.invalid(place, actions.clone(), why);
+            }
+            if known.is_empty() {
+                faults.required(place, "at least one validation action is required");
+            }
+        }
+        faults.found()
+    }
+
+    fn warnings(&self, new: &Value, _: Option<&Value>) -> Vec<String> {
+        warnings::admission(new)
+    }
+}

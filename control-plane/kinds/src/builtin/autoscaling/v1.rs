@@ -1,0 +1,358 @@
+//! `autoscaling/v1`: what `kubectl autoscale` writes. It has a field for the utilization of CPU; everything else that
+//! `v2` knows is JSON in annotations, which become fields when it is stored and annotations again when it is read.
+
+use std::sync::Arc;
+
+use evenkeel_api::{
+    kind::{Cell, Conversion, Kind, RequestContext, Strategy},
+    protobuf::Decoder,
+    schema::TypeRef,
+    status::Failure,
+};
+use evenkeel_shared::field::FieldError;
+use serde_json::{Map, Value, json};
+
+use super::{
+    Stored, autoscaler, columns, default_behavior, default_metrics, targets,
+    v1_metrics::{Side, to_first, to_second},
+    validation,
+};
+use crate::json::{at, child, drop_field, drop_nothing, fill, items};
+
+const METRICS: &str = "autoscaling.alpha.kubernetes.io/metrics";
+const CURRENT_METRICS: &str = "autoscaling.alpha.kubernetes.io/current-metrics";
+const CONDITIONS: &str = "autoscaling.alpha.kubernetes.io/conditions";
+const BEHAVIOR: &str = "autoscaling.alpha.kubernetes.io/behavior";
+
+const ANNOTATIONS: [&str; 4] = [METRICS, CURRENT_METRICS, CONDITIONS, BEHAVIOR];
+
+/// HorizontalPodAutoscaler, `v1`.
+pub(super) fn kind() -> Kind {
+    let mut columns = columns();
+    for column in columns.iter_mut().filter(|column| column.name == "Targets") {
+        column.cell = Cell::Computed(|object, _| targets(&second(object).object).into());
+    }
+    Kind {
+        columns,
+        strategy: Arc::new(First),
+        conversion: Some(Arc::new(Shapes)),
+        ..autoscaler("v1")
+    }
+}
+
+/// An object of `v1` in the shape of `v2`.
+struct Second {
+    object: Value,
+    /// Annotations that are not what they should be: they became nothing.
+    unreadable: Vec<&'static str>,
+}
+
+fn second(object: &Value) -> Second {
+    let mut new = object.clone();
+    let mut unreadable = Vec::new();
+    let mut take = |name: &'static str, fits: fn(&Value) -> bool| {
+        let text = annotation(object, name)?;
+        let read = evenkeel_shared::json::parse::untrusted(text).ok();
+        let read = read.filter(|value| fits(value) && is_typed(name, value));
+        if read.is_none() {
+            unreadable.push(name);
+        }
+        read
+    };
+    let is_list = |value: &Value| {
+        value
+            .as_array()
+            .is_some_and(|items| !items.is_empty() && items.iter().all(Value::is_object))
+    };
+    let metrics = take(METRICS, is_list);
+    let measured = take(CURRENT_METRICS, is_list);
+    let conditions = take(CONDITIONS, is_list);
+    let behavior = take(BEHAVIOR, |value| {
+        value.as_object().is_some_and(|fields| !fields.is_empty())
+    });
+    drop_annotations(&mut new, &ANNOTATIONS);
+    if let Some(spec) = child(&mut new, "spec") {
+        let mut all = metrics.map_or_else(Vec::new, |metrics| wanted(&metrics));
+        let utilization = at(spec, "/targetCPUUtilizationPercentage").clone();
+        if utilization.is_number() {
+            all.push(json!({"type": "Resource", "resource": {
+                "name": "cpu", "target": {"type": "Utilization", "averageUtilization": utilization},
+            }}));
+        }
+        drop_field(spec, "targetCPUUtilizationPercentage");
+        spec["metrics"] = if all.is_empty() {
+            default_metrics()
+        } else {
+            all.into()
+        };
+        if let Some(mut behavior) = behavior.as_ref().map(lower) {
+            default_behavior(&mut behavior);
+            spec["behavior"] = behavior;
+        }
+    }
+    if let Some(status) = child(&mut new, "status") {
+        let utilization = at(status, "/currentCPUUtilizationPercentage").clone();
+        drop_field(status, "currentCPUUtilizationPercentage");
+        status["currentMetrics"] = match measured {
+            Some(metrics) => items(&metrics, "")
+                .iter()
+                .map(|metric| to_second(metric, Side::Measured))
+                .collect(),
+            None if utilization.is_number() => json!([{"type": "Resource", "resource": {
+                "name": "cpu", "current": {"averageUtilization": utilization},
+            }}]),
+            None => Value::Null,
+        };
+        if let Some(conditions) = conditions {
+            status["conditions"] = conditions;
+        }
+    }
+    Second {
+        object: new,
+        unreadable,
+    }
+}
+
+fn wanted(metrics: &Value) -> Vec<Value> {
+    let metrics = items(metrics, "").iter();
+    metrics
+        .map(|metric| to_second(metric, Side::Wanted))
+        .collect()
+}
+
+/// Whether what an annotation holds has the types of the fields that it becomes.
+fn is_typed(annotation: &str, value: &Value) -> bool {
+    let mut object = match annotation {
+        METRICS => json!({"spec": {"metrics": wanted(value)}}),
+        CURRENT_METRICS => {
+            let metrics = items(value, "").iter();
+            let metrics = metrics.map(|metric| to_second(metric, Side::Measured));
+            json!({"status": {"currentMetrics": metrics.collect::<Vec<_>>()}})
+        }
+        CONDITIONS => json!({"status": {"conditions": value}}),
+        _ => json!({"spec": {"behavior": lower(value)}}),
+    };
+    settle(&mut object)
+}
+
+/// Makes JSON what the typed object of `v2` would be. `false`: there is something of another type.
+fn settle(object: &mut Value) -> bool {
+    Decoder::of(Stored.storage_version(), "HorizontalPodAutoscaler")
+        .is_none_or(|decoder| decoder.settle(object).is_ok())
+}
+
+/// The reference server writes the fields of this annotation with capitals, and people write them without.
+fn lower(value: &Value) -> Value {
+    match value {
+        Value::Object(fields) => {
+            let fields = fields.iter().filter(|(_, value)| !value.is_null());
+            let fields = fields
+                .map(|(name, value)| (with_first(name, char::to_ascii_lowercase), lower(value)));
+            Value::Object(fields.collect())
+        }
+        Value::Array(items) => items.iter().map(lower).collect(),
+        other => other.clone(),
+    }
+}
+
+fn raise(value: &Value) -> Value {
+    match value {
+        Value::Object(fields) => {
+            let fields = fields.iter();
+            let fields = fields
+                .map(|(name, value)| (with_first(name, char::to_ascii_uppercase), raise(value)));
+            Value::Object(fields.collect())
+        }
+        Value::Array(items) => items.iter().map(raise).collect(),
+        other => other.clone(),
+    }
+}
+
+fn with_first(name: &str, change: fn(&char) -> char) -> String {
+    let mut letters = name.chars();
+    let first = letters.next().map(|letter| change(&letter));
+    first.into_iter().chain(letters).collect()
+}
+
+/// An object of `v2` in the shape of `v1`.
+fn first(object: &mut Value) {
+    drop_annotations(object, &ANNOTATIONS);
+    let mut notes = Vec::new();
+    if let Some(spec) = child(object, "spec") {
+        let metrics = items(spec, "/metrics").to_vec();
+        let cpu = metrics.iter().find(|metric| is_cpu(metric));
+        let utilization =
+            cpu.map(|metric| at(metric, "/resource/target/averageUtilization").clone());
+        let rest = metrics
+            .iter()
+            .filter(|metric| !is_cpu(metric) || !utilizes(metric));
+        let rest = rest
+            .map(|metric| to_first(metric, Side::Wanted))
+            .collect::<Vec<_>>();
+        if !rest.is_empty() {
+            notes.push((METRICS, Value::from(rest)));
+        }
+        if let Some(behavior) = spec.get("behavior").filter(|behavior| behavior.is_object()) {
+            notes.push((BEHAVIOR, raise(behavior)));
+        }
+        drop_field(spec, "metrics");
+        drop_field(spec, "behavior");
+        if let Some(utilization) = utilization.filter(Value::is_number) {
+            spec["targetCPUUtilizationPercentage"] = utilization;
+        }
+    }
+    if let Some(status) = child(object, "status") {
+        let measured = items(status, "/currentMetrics").to_vec();
+        let cpu = measured.iter().filter(|metric| is_cpu(metric));
+        let utilization = cpu
+            .map(|metric| at(metric, "/resource/current/averageUtilization"))
+            .rfind(|value| value.is_number());
+        if let Some(utilization) = utilization {
+            status["currentCPUUtilizationPercentage"] = utilization.clone();
+        }
+        if !measured.is_empty() {
+            let measured = measured
+                .iter()
+                .map(|metric| to_first(metric, Side::Measured));
+            notes.push((CURRENT_METRICS, measured.collect()));
+        }
+        let conditions = items(status, "/conditions");
+        if !conditions.is_empty() {
+            notes.push((CONDITIONS, conditions.into()));
+        }
+        drop_field(status, "currentMetrics");
+        drop_field(status, "conditions");
+        fill(status, "currentReplicas", 0);
+        fill(status, "desiredReplicas", 0);
+    }
+    annotate(
+        object,
+        notes
+            .into_iter()
+            .map(|(name, value)| (name, value.to_string())),
+    );
+}
+
+fn is_cpu(metric: &Value) -> bool {
+    metric["type"] == "Resource" && at(metric, "/resource/name") == "cpu"
+}
+
+fn utilizes(metric: &Value) -> bool {
+    at(metric, "/resource/target/averageUtilization").is_number()
+}
+
+fn annotation<'a>(object: &'a Value, name: &str) -> Option<&'a str> {
+    at(object, "/metadata/annotations").get(name)?.as_str()
+}
+
+fn annotate(object: &mut Value, notes: impl Iterator<Item = (&'static str, String)>) {
+    for (name, text) in notes {
+        if let Some(annotations) =
+            child(object, "metadata").and_then(|metadata| child(metadata, "annotations"))
+        {
+            annotations[name] = text.into();
+        }
+    }
+}
+
+fn drop_annotations(object: &mut Value, names: &[&str]) {
+    let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) else {
+        return;
+    };
+    let Some(annotations) = metadata
+        .get_mut("annotations")
+        .and_then(Value::as_object_mut)
+    else {
+        return;
+    };
+    annotations.retain(|name, _| !names.contains(&name.as_str()));
+    if annotations.is_empty() {
+        metadata.remove("annotations");
+    }
+}
+
+/// `v1`, and what is stored of it.
+struct Shapes;
+
+impl Conversion for Shapes {
+    fn storage_version(&self) -> &str {
+        Stored.storage_version()
+    }
+
+    fn changes_what_is_read(&self) -> bool {
+        true
+    }
+
+    fn store(&self, object: &mut Value) {
+        *object = second(object).object;
+        settle(object);
+        // Where `v2` has no number, `v1` has a zero.
+        if at(object, "/status/currentReplicas") == 0
+            && let Some(status) = object.get_mut("status")
+        {
+            drop_field(status, "currentReplicas");
+        }
+    }
+
+    fn read(&self, object: &mut Value) {
+        first(object);
+    }
+
+    fn merge_schema(&self, api_version: &str) -> Option<TypeRef> {
+        Stored.merge_schema(api_version)
+    }
+}
+
+struct First;
+
+impl Strategy for First {
+    /// What is answered is what will be read: through `v2` and back. Annotations that cannot be read stay until the
+    /// object is stored, so that they are spoken of.
+    fn default(&self, object: &mut Value) {
+        drop_nothing(object);
+        if let Some(spec) = child(object, "spec") {
+            fill(spec, "minReplicas", 1);
+        }
+        let Second {
+            object: mut new,
+            unreadable,
+        } = second(object);
+        first(&mut new);
+        let kept = unreadable
+            .into_iter()
+            .filter_map(|name| Some((name, annotation(object, name)?.to_owned())));
+        annotate(&mut new, kept);
+        *object = new;
+    }
+
+    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), Failure> {
+        fill(object, "status", Map::new());
+        first_status(object);
+        Ok(())
+    }
+
+    fn validate(&self, object: &Value) -> Vec<FieldError> {
+        validation::autoscaler(&second(object).object, None)
+    }
+
+    fn check(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
+        let old = old.map(|old| second(old).object);
+        errors.extend(validation::autoscaler(&second(new).object, old.as_ref()));
+    }
+
+    fn warnings(&self, new: &Value, _: Option<&Value>) -> Vec<String> {
+        let unreadable = second(new).unreadable.into_iter();
+        unreadable
+            .map(|name| {
+                format!("metadata.annotations[{name}]: not readable as what it stands for; it is dropped")
+            })
+            .collect()
+    }
+}
+
+fn first_status(object: &mut Value) {
+    if let Some(status) = child(object, "status") {
+        fill(status, "currentReplicas", 0);
+        fill(status, "desiredReplicas", 0);
+    }
+}

@@ -1,0 +1,267 @@
+//! What a client may say of how a Job fares.
+//!
+//! A rule that only finished or unfinished Jobs are held to counts when what it is about has changed: other changes go on.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::indexes;
+use crate::{
+    field_errors::{Faults, Place, each},
+    internal,
+    json::{condition, is_true, list, word},
+};
+
+/// The state of a Job that a client wants, and the one that is stored.
+struct Change<'v> {
+    new: &'v Value,
+    old: &'v Value,
+}
+
+impl Change<'_> {
+    fn has(&self, condition: &str) -> bool {
+        is_true(self.new, condition)
+    }
+
+    fn had(&self, condition: &str) -> bool {
+        is_true(self.old, condition)
+    }
+
+    /// Whether the Job got the condition, or lost it.
+    fn turns(&self, condition: &str) -> bool {
+        self.has(condition) != self.had(condition)
+    }
+
+    fn differs(&self, field: &str) -> bool {
+        self.new["status"][field] != self.old["status"][field]
+    }
+
+    /// The same for a number that is 0 when it is absent.
+    fn counts_otherwise(&self, field: &str) -> bool {
+        count(self.new, field) != count(self.old, field)
+    }
+}
+
+fn count(job: &Value, field: &str) -> i64 {
+    job["status"][field].as_i64().unwrap_or_default()
+}
+
+fn is_finished(job: &Value) -> bool {
+    is_true(job, "Complete") || is_true(job, "Failed")
+}
+
+/// Finds what is wrong with a change of a Job's status.
+pub fn change(new: &Value, old: &Value, faults: &mut Faults) {
+    let change = Change { new, old };
+    let (status, at) = (&new["status"], Place::Root("status"));
+    let counts = ["active", "succeeded", "failed", "ready", "terminating"];
+    faults.none_negative(status, at, &counts);
+    uncounted(status, at.field("uncountedTerminatedPods"), faults);
+    for why in conditions(&change) {
+        faults.wrong(at.field("conditions"), &why);
+    }
+    times(&change, at, faults);
+    pods(&change, at, faults);
+    listed(&change, at, faults);
+}
+
+/// Pods that ended and are not yet in the counts.
+fn uncounted(status: &Value, at: Place<'_>, faults: &mut Faults) {
+    let pods = &status["uncountedTerminatedPods"];
+    let mut seen = BTreeSet::new();
+    for field in ["succeeded", "failed"] {
+        each(&pods[field], at.field(field), |uid, at| {
+            if word(uid).is_empty() {
+                faults.invalid(at, "", "must not be empty");
+            } else if !seen.insert(word(uid)) {
+                faults.duplicate(at, word(uid));
+            }
+        });
+    }
+}
+
+/// What is wrong with the conditions, which say how a Job ends.
+fn conditions(change: &Change<'_>) -> Vec<String> {
+    const COMPLETE: &str = "Complete";
+    const FAILED: &str = "Failed";
+    const MET: &str = "SuccessCriteriaMet";
+    const TARGET: &str = "FailureTarget";
+    let (has, had, turns) = (
+        |condition| change.has(condition),
+        |condition| change.had(condition),
+        |condition| change.turns(condition),
+    );
+    let has_policy = !change.new["spec"]["successPolicy"].is_null();
+    let rules = [
+        (
+            (turns(COMPLETE) || turns(FAILED)) && has(COMPLETE) && has(FAILED),
+            "cannot set Complete=True and Failed=true conditions",
+        ),
+        (
+            (turns(COMPLETE) || turns(TARGET)) && has(COMPLETE) && has(TARGET),
+            "cannot set Complete=True and FailureTarget=true conditions",
+        ),
+        (
+            (turns(FAILED) || change.differs("failedIndexes")) && has(FAILED) && !has(TARGET),
+            "cannot set Failed=True condition without the FailureTarget=true condition",
+        ),
+        (
+            (turns(COMPLETE) || turns(MET)) && has(COMPLETE) && !has(MET),
+            "cannot set Complete=True condition without the SuccessCriteriaMet=true condition",
+        ),
+        (
+            has(MET) && has(FAILED),
+            "cannot set SuccessCriteriaMet=True and Failed=true conditions",
+        ),
+        (
+            has(MET) && has(TARGET),
+            "cannot set SuccessCriteriaMet=True and FailureTarget=true conditions",
+        ),
+        (
+            has_policy && has(COMPLETE) && !has(MET),
+            "cannot set Complete=True for Job with SuccessPolicy unless SuccessCriteriaMet=True",
+        ),
+        (
+            had(MET) && !has(MET),
+            "cannot disable the SuccessCriteriaMet=True condition",
+        ),
+        (
+            had(COMPLETE) && !had(MET) && has(MET),
+            "cannot set SuccessCriteriaMet=True for Job already has Complete=true conditions",
+        ),
+    ];
+    let broken = rules.into_iter().filter(|(is_broken, _)| *is_broken);
+    let lost = [FAILED, COMPLETE, TARGET]
+        .into_iter()
+        .filter(|condition| had(condition) && !has(condition));
+    broken
+        .map(|(_, why)| why.to_owned())
+        .chain(
+            lost.map(|condition| format!("cannot disable the terminal {condition}=True condition")),
+        )
+        .collect()
+}
+
+/// When it began and when it was done.
+fn times(change: &Change<'_>, at: Place<'_>, faults: &mut Faults) {
+    let (status, before) = (&change.new["status"], &change.old["status"]);
+    let (start, end) = (&status["startTime"], &status["completionTime"]);
+    let (start_at, end_at) = (at.field("startTime"), at.field("completionTime"));
+    let (start_differs, end_differs) = (
+        change.differs("startTime"),
+        change.differs("completionTime"),
+    );
+    let is_complete = change.has("Complete");
+    if change.turns("Complete") || end_differs {
+        if !end.is_null() && !is_complete {
+            let why = "cannot set completionTime when there is no Complete=True condition";
+            faults.invalid(end_at, end.clone(), why);
+        }
+        if end.is_null() && is_complete {
+            faults.required(end_at, "completionTime is required for Complete jobs");
+        }
+    }
+    // Times of one form: the greater text is the later one.
+    if (start_differs || end_differs)
+        && let (Some(start), Some(end)) = (start.as_str(), end.as_str())
+        && end < start
+    {
+        faults.invalid(end_at, end, "must be equal to or after `startTime`");
+    }
+    if end_differs && !end.is_null() && !before["completionTime"].is_null() {
+        faults.invalid(end_at, end.clone(), "field is immutable");
+    }
+    let spec = &change.new["spec"];
+    let is_suspended = spec["suspend"] == true;
+    let finishes = is_finished(change.new) != is_finished(change.old);
+    let never_runs = is_suspended && spec["completions"] == 0;
+    if (finishes || start_differs) && !never_runs && start.is_null() && is_finished(change.new) {
+        faults.required(start_at, "startTime is required for finished job");
+    }
+    let resumes = change.had("Suspended")
+        && condition(change.new, "Suspended").is_some_and(|found| found["status"] == "False");
+    if start_differs && !resumes && !is_suspended && !before["startTime"].is_null() {
+        let why = "field is immutable for unsuspended job once set";
+        faults.invalid(start_at, start.clone(), why);
+    }
+}
+
+/// The numbers of its pods.
+fn pods(change: &Change<'_>, at: Place<'_>, faults: &mut Faults) {
+    let (status, spec) = (&change.new["status"], &change.new["spec"]);
+    let number = |field| count(change.new, field);
+    let finishes = is_finished(change.new) != is_finished(change.old);
+    if is_finished(change.new) {
+        for field in ["active", "terminating"] {
+            if (finishes || change.counts_otherwise(field)) && number(field) > 0 {
+                let why = format!("{field}>0 is invalid for finished job");
+                faults.invalid(at.field(field), number(field), &why);
+            }
+        }
+        let uncounted = &status["uncountedTerminatedPods"];
+        let is_any = ["succeeded", "failed"]
+            .iter()
+            .any(|field| !list(&uncounted[*field]).is_empty());
+        if (finishes || change.differs("uncountedTerminatedPods")) && is_any {
+            let shown = internal::shown("batch.UncountedTerminatedPods", uncounted);
+            let at = at.field("uncountedTerminatedPods");
+            faults.invalid_as(at, &shown, "must be empty for finished job");
+        }
+    }
+    let is_other = change.differs("ready") || change.counts_otherwise("active");
+    if is_other && number("ready") > number("active") {
+        let why = "cannot set more ready pods than active";
+        faults.invalid(at.field("ready"), number("ready"), why);
+    }
+    // One with indexes may become smaller.
+    let may_shrink =
+        spec["completionMode"] == "Indexed" && spec["completions"] == spec["parallelism"];
+    for (field, is_kept) in [("failed", true), ("succeeded", !may_shrink)] {
+        if is_kept && number(field) < count(change.old, field) {
+            let why = format!("cannot decrease the {field} counter");
+            faults.invalid(at.field(field), number(field), &why);
+        }
+    }
+}
+
+/// The lists of indexes.
+fn listed(change: &Change<'_>, at: Place<'_>, faults: &mut Faults) {
+    let (status, spec) = (&change.new["status"], &change.new["spec"]);
+    let (completed, failed) = (word(&status["completedIndexes"]), &status["failedIndexes"]);
+    let (completed_at, failed_at) = (at.field("completedIndexes"), at.field("failedIndexes"));
+    let all = spec["completions"].as_i64();
+    let (completed_differs, failed_differs) = (
+        change.differs("completedIndexes"),
+        change.differs("failedIndexes"),
+    );
+    if completed_differs {
+        if let Some(Err(why)) = all.map(|all| indexes::count(completed, all)) {
+            let why = format!("error parsing completedIndexes: {why}");
+            faults.invalid(completed_at, completed, &why);
+        }
+        if !completed.is_empty() && spec["completionMode"] != "Indexed" {
+            let why = "cannot set non-empty completedIndexes when non-indexed completion mode";
+            faults.invalid(completed_at, completed, why);
+        }
+    }
+    let Some(failed) = failed.as_str() else {
+        return;
+    };
+    let has_limit = !spec["backoffLimitPerIndex"].is_null();
+    if failed_differs {
+        if !has_limit {
+            let why = "cannot set non-null failedIndexes when backoffLimitPerIndex is null";
+            faults.invalid(failed_at, failed, why);
+        } else if let Some(Err(why)) = all.map(|all| indexes::count(failed, all)) {
+            let why = format!("error parsing failedIndexes: {why}");
+            faults.invalid(failed_at, failed, &why);
+        }
+    }
+    if (failed_differs || completed_differs)
+        && let Some(index) = all.and_then(|all| indexes::common(completed, failed, all))
+    {
+        let why = format!("failedIndexes and completedIndexes overlap at index: {index}");
+        faults.invalid(failed_at, failed, &why);
+    }
+}

@@ -1,0 +1,230 @@
+//! `certificates.k8s.io/v1`: CertificateSigningRequest. Its spec never changes; who asks is written by the server.
+
+pub(crate) mod signer;
+mod validation;
+
+use std::sync::Arc;
+
+use evenkeel_api::{
+    kind::{Column, Kind, KindScope, RequestContext, Strategy, Subresource, SubresourceKind},
+    status::Failure,
+};
+use evenkeel_shared::field::FieldError;
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use crate::{
+    builtin,
+    column::{age, shown},
+    json::{at, child, drop_field, each, fill, items, text},
+    print, status,
+};
+
+/// CertificateSigningRequest.
+pub fn kinds() -> Vec<Kind> {
+    vec![Kind {
+        short_names: &["csr"],
+        scope: KindScope::Cluster,
+        columns: columns(),
+        subresources: vec![
+            Subresource {
+                name: "approval",
+                kind: SubresourceKind::Part(approval),
+            },
+            status(),
+        ],
+        selectable_fields: &["spec.signerName"],
+        strategy: Arc::new(Request),
+        unconditional_update: true,
+        ..builtin(
+            "certificates.k8s.io",
+            "v1",
+            "CertificateSigningRequest",
+            "certificatesigningrequests",
+            "certificatesigningrequest",
+        )
+    }]
+}
+
+fn columns() -> Vec<Column> {
+    vec![
+        age(),
+        shown(
+            "SignerName",
+            "string",
+            "Who is asked to sign.",
+            |object, _| text(object, "/spec/signerName").into(),
+        ),
+        shown("Requestor", "string", "Who asks.", |object, _| {
+            text(object, "/spec/username").into()
+        }),
+        shown(
+            "RequestedDuration",
+            "string",
+            "For how long.",
+            |object, _| match at(object, "/spec/expirationSeconds").as_i64() {
+                Some(seconds) => print::duration(seconds).into(),
+                None => print::NONE.into(),
+            },
+        ),
+        shown(
+            "Condition",
+            "string",
+            "What was decided, and whether it was issued.",
+            |object, _| condition(object).into(),
+        ),
+    ]
+}
+
+fn condition(object: &Value) -> String {
+    let has = |type_: &str| {
+        items(object, "/status/conditions")
+            .iter()
+            .any(|c| text(c, "/type") == type_)
+    };
+    let mut words = Vec::new();
+    if has("Denied") {
+        words.push("Denied");
+    } else if has("Approved") {
+        words.push("Approved");
+    } else {
+        words.push("Pending");
+    }
+    if has("Failed") {
+        words.push("Failed");
+    }
+    if !text(object, "/status/certificate").is_empty() {
+        words.push("Issued");
+    }
+    words.join(",")
+}
+
+/// Approving and denying: writes the conditions and nothing else.
+fn approval(ctx: &RequestContext, body: &Value, stored: &Value) -> Result<Value, Failure> {
+    let mut object = stored.clone();
+    let conditions = &body["status"]["conditions"];
+    match child(&mut object, "status") {
+        Some(status) if conditions.is_null() => drop_field(status, "conditions"),
+        Some(status) => status["conditions"] = conditions.clone(),
+        None => return Err(Failure::bad_request("status is no object")),
+    }
+    date(&mut object, stored, ctx.now);
+    Ok(object)
+}
+
+/// Writes down when conditions were told, where their author does not say.
+fn date(new: &mut Value, old: &Value, now: Timestamp) {
+    let now = evenkeel_shared::condition::whole_second(now).to_string();
+    for condition in each(&mut new["status"], "conditions") {
+        fill(condition, "lastUpdateTime", now.as_str());
+        let mut known = items(old, "/status/conditions").iter();
+        let known = known.find(|known| {
+            known["type"] == condition["type"] && known["status"] == condition["status"]
+        });
+        let since = known.map(|known| known["lastTransitionTime"].clone());
+        let since = since.filter(|since| !since.is_null());
+        fill(
+            condition,
+            "lastTransitionTime",
+            since.unwrap_or_else(|| now.as_str().into()),
+        );
+    }
+}
+
+struct Request;
+
+impl Strategy for Request {
+    fn prepare_create(&self, ctx: &RequestContext, object: &mut Value) -> Result<(), Failure> {
+        let Some(spec) = child(object, "spec") else {
+            return Err(Failure::bad_request("spec is no object"));
+        };
+        for field in ["username", "uid", "groups", "extra"] {
+            drop_field(spec, field);
+        }
+        spec["username"] = ctx.user.name.clone().into();
+        if !ctx.user.uid.is_empty() {
+            spec["uid"] = ctx.user.uid.clone().into();
+        }
+        if !ctx.user.groups.is_empty() {
+            spec["groups"] = ctx.user.groups.clone().into();
+        }
+        if !ctx.user.extra.is_empty() {
+            spec["extra"] = json!(ctx.user.extra);
+        }
+        object["status"] = json!({});
+        Ok(())
+    }
+
+    fn prepare_update(
+        &self,
+        _: &RequestContext,
+        new: &mut Value,
+        old: &Value,
+    ) -> Result<(), Failure> {
+        // Its parts change through paths of their own.
+        new["spec"] = old["spec"].clone();
+        Ok(())
+    }
+
+    fn prepare_status(&self, ctx: &RequestContext, new: &mut Value, old: &Value) {
+        date(new, old, ctx.now);
+    }
+
+    fn validate(&self, object: &Value) -> Vec<FieldError> {
+        validation::request(object)
+    }
+
+    fn check_part(&self, part: &str, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
+        errors.extend(validation::request(new));
+        errors.extend(validation::change(
+            new,
+            old,
+            part == "approval",
+            part == "status",
+        ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use jiff::Timestamp;
+
+    use super::*;
+
+    fn context() -> RequestContext {
+        RequestContext {
+            user: Arc::default(),
+            namespace: None,
+            name: None,
+            subresource: Some("approval".into()),
+            now: Timestamp::UNIX_EPOCH,
+            dry_run: false,
+            labelled: false,
+        }
+    }
+
+    #[test]
+    fn approval_writes_the_conditions_alone() {
+        let stored = json!({"spec": {"request": "r"}, "status": {"certificate": "c", "conditions": [{"type": "Failed", "status": "True"}]}});
+        let body = json!({"spec": {"request": "other"}, "status": {"certificate": "other", "conditions": [
+            {"type": "Approved", "status": "True"}, {"type": "Odd", "status": "True"},
+        ]}});
+        let next = approval(&context(), &body, &stored).expect("it is approved");
+        assert_eq!(next["spec"], stored["spec"]);
+        assert_eq!(next["status"]["certificate"], "c");
+        assert_eq!(
+            next["status"]["conditions"][0]["lastUpdateTime"],
+            "1970-01-01T00:00:00Z"
+        );
+        assert_eq!(items(&next, "/status/conditions").len(), 2);
+        let denied = json!({"status": {"conditions": [{"type": "Denied", "status": "True"}]}});
+        assert!(
+            !validation::change(&denied, &next, true, false).is_empty(),
+            "a verdict stays"
+        );
+        assert!(
+            !validation::change(&next, &stored, false, true).is_empty(),
+            "who answers does not judge"
+        );
+    }
+}

@@ -1,0 +1,133 @@
+//! `coordination.k8s.io/v1`: Lease. The renewals of members' leases are volatile.
+
+use std::sync::Arc;
+
+use evenkeel_api::{
+    kind::{Kind, RequestContext, Strategy},
+    object::meta::same_but,
+    status::Failure,
+};
+use evenkeel_shared::{field::FieldError, names};
+use serde_json::Value;
+
+use crate::{
+    builtin,
+    column::{age, shown},
+    field_errors::{Faults, Place},
+    json::{drop_field, items, text},
+};
+
+/// Lease.
+pub fn kinds() -> Vec<Kind> {
+    vec![Kind {
+        columns: vec![
+            shown(
+                "Holder",
+                "string",
+                "holderIdentity contains the identity of the holder of a current lease. If Coordinated Leader Election is used, the holder identity must be equal to the elected LeaseCandidate.metadata.name field.",
+                |object, _| text(object, "/spec/holderIdentity").into(),
+            ),
+            age(),
+        ],
+        strategy: Arc::new(Lease),
+        create_on_update: true,
+        ..builtin("coordination.k8s.io", "v1", "Lease", "leases", "lease")
+    }]
+}
+
+struct Lease;
+
+/// What the reference server does not have switched on.
+const UNKNOWN: [&str; 2] = ["strategy", "preferredHolder"];
+
+fn drop_unknown(lease: &mut Value) {
+    if let Some(spec) = lease.get_mut("spec") {
+        for field in UNKNOWN {
+            drop_field(spec, field);
+        }
+    }
+}
+
+impl Strategy for Lease {
+    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), Failure> {
+        drop_unknown(object);
+        Ok(())
+    }
+
+    fn prepare_update(
+        &self,
+        _: &RequestContext,
+        new: &mut Value,
+        _: &Value,
+    ) -> Result<(), Failure> {
+        drop_unknown(new);
+        Ok(())
+    }
+
+    fn validate(&self, object: &Value) -> Vec<FieldError> {
+        let (spec, at, mut faults) = (&object["spec"], Place::Root("spec"), Faults::default());
+        let duration = spec["leaseDurationSeconds"].as_i64();
+        if let Some(duration) = duration.filter(|duration| *duration <= 0) {
+            let at = at.field("leaseDurationSeconds");
+            faults.invalid(at, duration, "must be greater than 0");
+        }
+        faults.not_negative(at.field("leaseTransitions"), &spec["leaseTransitions"]);
+        faults.found()
+    }
+
+    /// A renewal changes `spec.renewTime`, and with it the times in managedFields, and nothing else.
+    fn is_volatile(&self, new: &Value, old: &Value) -> bool {
+        text(new, "/metadata/namespace") == names::CLUSTER_NAMESPACE && is_renewal(new, old)
+    }
+}
+
+/// Whether two states of a lease differ in nothing but what a renewal changes.
+fn is_renewal(new: &Value, old: &Value) -> bool {
+    let [owners, before] = [new, old].map(|lease| items(lease, "/metadata/managedFields"));
+    same_but(new, old, &["metadata", "spec"])
+        && same_but(&new["spec"], &old["spec"], &["renewTime"])
+        && same_but(
+            &new["metadata"],
+            &old["metadata"],
+            &["resourceVersion", "managedFields"],
+        )
+        && owners.len() == before.len()
+        && std::iter::zip(owners, before).all(|(new, old)| same_but(new, old, &["time"]))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_renewals_of_members_leases_are_volatile() {
+        let lease = |namespace: &str, holder: &str, renewed: &str, entry: &str| {
+            json!({
+                "metadata": {"name": "a", "namespace": namespace, "resourceVersion": renewed, "managedFields": [
+                    {"manager": "m", "time": renewed, "fieldsV1": {"f:spec": {entry: {}}}},
+                ]},
+                "spec": {"holderIdentity": holder, "renewTime": renewed},
+            })
+        };
+        let old = lease("karmada-cluster", "a", "1", "f:x");
+        for (name, new, volatile) in [
+            ("a renewal", lease("karmada-cluster", "a", "2", "f:x"), true),
+            (
+                "another holder",
+                lease("karmada-cluster", "b", "2", "f:x"),
+                false,
+            ),
+            (
+                "another owner of a field",
+                lease("karmada-cluster", "a", "2", "f:y"),
+                false,
+            ),
+        ] {
+            assert_eq!(Lease.is_volatile(&new, &old), volatile, "{name}");
+        }
+        let elsewhere = lease("default", "a", "1", "f:x");
+        assert!(!Lease.is_volatile(&lease("default", "a", "2", "f:x"), &elsewhere));
+    }
+}

@@ -1,0 +1,304 @@
+//! Eviction: a pod is deleted if its PodDisruptionBudget allows that.
+
+use std::sync::Arc;
+
+use evenkeel_api::{
+    clock,
+    kind::{Deed, Kind, RequestContext, Storage, Subresource, SubresourceKind, done},
+    loopback::{Client, Preconditions},
+    status::Failure,
+};
+use futures::future::BoxFuture;
+use http::StatusCode;
+use serde_json::{Value, json};
+
+use super::pod_subresources;
+use crate::{
+    builtin,
+    builtin::pod_spec,
+    json::{at, child, condition, is_true, number, text},
+    typed,
+};
+
+/// Who changes a budget when a pod is evicted.
+const MANAGER: &str = "kube-apiserver";
+/// How many evictions a budget may have that nobody took note of.
+const MOST_DISRUPTED: usize = 2000;
+
+/// The part `pods/NAME/eviction`.
+pub fn part() -> Subresource {
+    let kind = Kind {
+        columns: Vec::new(),
+        storage: Storage::Deed(Arc::new(Evict)),
+        ..builtin("policy", "v1", "Eviction", "evictions", "eviction")
+    };
+    Subresource {
+        name: "eviction",
+        kind: SubresourceKind::Action(Arc::new(typed(kind))),
+    }
+}
+
+struct Evict;
+
+impl Deed for Evict {
+    fn perform(
+        &self,
+        client: Client,
+        ctx: RequestContext,
+        body: Value,
+    ) -> BoxFuture<'static, Result<Value, Failure>> {
+        Box::pin(async move {
+            let name = ctx.name.as_deref().unwrap_or_default();
+            if text(&body, "/metadata/name") != name {
+                let why = "name in URL does not match name in Eviction object";
+                return Err(Failure::bad_request(why));
+            }
+            evict(&client, &ctx, name, &body["deleteOptions"]).await?;
+            Ok(done())
+        })
+    }
+}
+
+async fn evict(
+    client: &Client,
+    ctx: &RequestContext,
+    name: &str,
+    options: &Value,
+) -> Result<(), Failure> {
+    let (kind, namespace) = (pod_subresources::served(client)?, ctx.namespace.as_deref());
+    let is_dry = ctx.dry_run
+        || options["dryRun"]
+            .as_array()
+            .is_some_and(|all| !all.is_empty());
+    let wanted = |field: &str| {
+        let value = text(options, &format!("/preconditions/{field}"));
+        (!value.is_empty()).then(|| value.to_owned())
+    };
+    let (uid, version) = (wanted("uid"), wanted("resourceVersion"));
+    let mut is_counted = false;
+    for _ in 0..pod_subresources::ATTEMPTS {
+        let mut pod = client.get(&kind, namespace, name).await?;
+        precondition(name, "UID", uid.as_deref(), text(&pod, "/metadata/uid"))?;
+        let stands = text(&pod, "/metadata/resourceVersion");
+        precondition(name, "ResourceVersion", version.as_deref(), stands)?;
+        // Whatever happens to the pod from here on, its budget has been charged once.
+        if !is_counted && !is_over(&pod) {
+            is_counted = charge(client, ctx, &pod, is_dry).await?;
+        }
+        if is_dry {
+            return Ok(());
+        }
+        let why = json!({
+            "type": "DisruptionTarget", "status": "True",
+            "reason": "EvictionByEvictionAPI", "message": "Eviction API: evicting",
+        });
+        pod_subresources::set_condition(&mut pod, ctx.now, why);
+        let marked = match client.put_as_is(&kind, namespace, pod).await {
+            Err(failure) if failure.reason == "Conflict" => continue,
+            marked => marked?,
+        };
+        let preconditions = Preconditions {
+            uid: Some(text(&marked, "/metadata/uid").to_owned()),
+            resource_version: None,
+        };
+        return client.delete(&kind, namespace, name, &preconditions).await;
+    }
+    Err(pod_subresources::changing(name))
+}
+
+fn precondition(name: &str, what: &str, wanted: Option<&str>, stored: &str) -> Result<(), Failure> {
+    match wanted {
+        Some(wanted) if wanted != stored => {
+            let since = if what == "UID" {
+                "deleted and then recreated"
+            } else {
+                "modified"
+            };
+            let why = format!(
+                "the {what} in the precondition ({wanted}) does not match the {what} in record ({stored}). The object might have been {since}"
+            );
+            Err(Failure::conflict("", "Pod", name, &why))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether nothing is disrupted by the end of a pod: it does not run yet, or no longer.
+fn is_over(pod: &Value) -> bool {
+    ["Succeeded", "Failed", "Pending"].contains(&text(pod, "/status/phase"))
+        || !at(pod, "/metadata/deletionTimestamp").is_null()
+}
+
+/// Takes one disruption from the pod's budget. Whether there was one to be charged.
+async fn charge(
+    client: &Client,
+    ctx: &RequestContext,
+    pod: &Value,
+    is_dry: bool,
+) -> Result<bool, Failure> {
+    let table = client.server().registry().table();
+    let Some(kind) = table.find_kind("policy", "PodDisruptionBudget").cloned() else {
+        return Ok(false);
+    };
+    let (client, namespace) = (client.clone().as_manager(MANAGER), ctx.namespace.as_deref());
+    for _ in 0..pod_subresources::ATTEMPTS {
+        let mut budgets = client.list(&kind, namespace, "").await?;
+        budgets.retain(|budget| pod_spec::matches(&budget["spec"]["selector"], pod) == Some(true));
+        let mut budget = match (budgets.pop(), budgets.len()) {
+            (None, _) => return Ok(false),
+            (Some(budget), 0) => budget,
+            _ => {
+                return Err(Failure::bare_internal(
+                    "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.",
+                ));
+            }
+        };
+        if !is_true(pod, "Ready") && spares_unready(&budget) {
+            return Ok(false);
+        }
+        allowed(&budget)?;
+        if is_dry {
+            return Ok(true);
+        }
+        let name = text(pod, "/metadata/name");
+        if let Some(status) = child(&mut budget, "status") {
+            let left = number(status, "/disruptionsAllowed") - 1;
+            status["disruptionsAllowed"] = left.into();
+            if let Some(disrupted) = child(status, "disruptedPods") {
+                disrupted[name] = clock::seconds(ctx.now).into();
+            }
+        }
+        if number(&budget, "/status/disruptionsAllowed") == 0 {
+            exhausted(&mut budget, ctx);
+        }
+        match client.update_status(&kind, namespace, budget).await {
+            Err(failure) if failure.reason == "Conflict" => {}
+            stored => return stored.map(|_| true),
+        }
+    }
+    Err(pod_subresources::changing(text(pod, "/metadata/name")))
+}
+
+/// Whether a budget lets a pod go that is not ready, without counting it.
+fn spares_unready(budget: &Value) -> bool {
+    let (current, desired) = (
+        number(budget, "/status/currentHealthy"),
+        number(budget, "/status/desiredHealthy"),
+    );
+    text(budget, "/spec/unhealthyPodEvictionPolicy") == "AlwaysAllow"
+        || (current >= desired && desired > 0)
+}
+
+/// Whether a budget allows one more disruption.
+fn allowed(budget: &Value) -> Result<(), Failure> {
+    let name = text(budget, "/metadata/name");
+    let forbidden = |why: &str| Failure::forbidden("policy", "poddisruptionbudget", name, why);
+    if number(budget, "/status/observedGeneration") < number(budget, "/metadata/generation") {
+        let why = format!("The disruption budget {name} is still being processed by the server.");
+        return Err(refused(&why, 10));
+    }
+    if number(budget, "/status/disruptionsAllowed") < 0 {
+        return Err(forbidden("pdb disruptions allowed is negative"));
+    }
+    let disrupted = at(budget, "/status/disruptedPods").as_object();
+    if disrupted.is_some_and(|pods| pods.len() > MOST_DISRUPTED) {
+        return Err(forbidden(
+            "DisruptedPods map too big - too many evictions not confirmed by PDB controller",
+        ));
+    }
+    if number(budget, "/status/disruptionsAllowed") > 0 {
+        return Ok(());
+    }
+    let (current, desired) = (
+        number(budget, "/status/currentHealthy"),
+        number(budget, "/status/desiredHealthy"),
+    );
+    let told = condition(budget, "DisruptionAllowed")
+        .filter(|told| text(told, "/status") == "False" && !text(told, "/message").is_empty())
+        .map(|told| (text(told, "/reason"), text(told, "/message")));
+    let start = format!("The disruption budget {name}");
+    let why = match told {
+        Some(("SyncFailed", message)) => {
+            format!(
+                "{start} does not allow evicting pods currently because it failed sync: {message}"
+            )
+        }
+        _ if current <= desired => {
+            format!("{start} needs {desired} healthy pods and has {current} currently")
+        }
+        Some((reason, message)) => {
+            format!("{start} does not allow evicting pods currently ({reason}): {message}")
+        }
+        None => format!("{start} does not allow evicting pods currently"),
+    };
+    Err(refused(&why, 0))
+}
+
+/// The client is to come back.
+fn refused(why: &str, seconds: u32) -> Failure {
+    let mut details = json!({"causes": [{"reason": "DisruptionBudget", "message": why}]});
+    if seconds > 0 {
+        details["retryAfterSeconds"] = seconds.into();
+    }
+    let mut failure = Failure::new(
+        StatusCode::TOO_MANY_REQUESTS,
+        "TooManyRequests",
+        "Cannot evict pod as it would violate the pod's disruption budget.",
+    )
+    .with_details(details);
+    failure.retry_after = (seconds > 0).then_some(seconds);
+    failure
+}
+
+/// Says in the conditions of a budget that nothing is left of it.
+fn exhausted(budget: &mut Value, ctx: &RequestContext) {
+    let told = json!({
+        "type": "DisruptionAllowed", "status": "False", "reason": "InsufficientPods", "message": "",
+        "observedGeneration": number(budget, "/status/observedGeneration"),
+    });
+    pod_subresources::set_condition(budget, ctx.now, told);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_budget_says_whether_a_pod_may_go() {
+        let budget =
+            |status: Value| json!({"metadata": {"name": "b", "generation": 1}, "status": status});
+        let table = [
+            (
+                json!({"observedGeneration": 1, "disruptionsAllowed": 1}),
+                "",
+            ),
+            (
+                json!({"observedGeneration": 0, "disruptionsAllowed": 1}),
+                "The disruption budget b is still being processed by the server.",
+            ),
+            (
+                json!({"observedGeneration": 1, "desiredHealthy": 2, "currentHealthy": 2}),
+                "The disruption budget b needs 2 healthy pods and has 2 currently",
+            ),
+        ];
+        for (status, want) in table {
+            let refused = allowed(&budget(status)).err();
+            let why = refused.map(|failure| text(&failure.details, "/causes/0/message").to_owned());
+            assert_eq!(why.unwrap_or_default(), want);
+        }
+    }
+
+    #[test]
+    fn a_pod_that_does_not_run_disrupts_nothing() {
+        for (pod, want) in [
+            (json!({"status": {"phase": "Pending"}}), true),
+            (json!({"status": {"phase": "Running"}}), false),
+            (
+                json!({"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}}),
+                true,
+            ),
+        ] {
+            assert_eq!(is_over(&pod), want, "{pod}");
+        }
+    }
+}

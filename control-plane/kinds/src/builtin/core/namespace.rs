@@ -1,0 +1,157 @@
+//! Namespace: kept while it terminates, until its content is gone and its finalizers are taken out.
+
+use evenkeel_api::{
+    kind::{RequestContext, Strategy, Subresource, SubresourceKind},
+    status::Failure,
+};
+use evenkeel_shared::field::FieldError;
+use serde_json::{Value, json};
+
+use crate::{
+    field_errors::{Faults, Place},
+    json::{at, child, items, text, word},
+};
+
+/// The label that carries a namespace's own name.
+const NAME_LABEL: &str = "kubernetes.io/metadata.name";
+/// What the namespace controller takes out when the content is gone.
+const FINALIZER: &str = "kubernetes";
+/// Finalizers that need no domain.
+const STANDARD: [&str; 3] = [FINALIZER, "orphan", "foregroundDeletion"];
+/// Namespaces that may not be deleted.
+const LASTING: [&str; 3] = ["default", "kube-system", "kube-public"];
+
+pub struct Namespace;
+
+impl Strategy for Namespace {
+    fn default(&self, object: &mut Value) {
+        let name = text(object, "/metadata/name").to_owned();
+        if name.is_empty() {
+            return;
+        }
+        if let Some(labels) =
+            child(object, "metadata").and_then(|metadata| child(metadata, "labels"))
+        {
+            labels[NAME_LABEL] = name.into();
+        }
+    }
+
+    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), Failure> {
+        // A generated name is known only now.
+        self.default(object);
+        let Some(spec) = child(object, "spec") else {
+            return Err(Failure::bad_request("spec is no object"));
+        };
+        let mut finalizers = items(spec, "/finalizers").to_vec();
+        if !finalizers.iter().any(|finalizer| finalizer == FINALIZER) {
+            finalizers.push(FINALIZER.into());
+        }
+        spec["finalizers"] = finalizers.into();
+        object["status"] = json!({"phase": "Active"});
+        Ok(())
+    }
+
+    fn prepare_update(
+        &self,
+        _: &RequestContext,
+        new: &mut Value,
+        old: &Value,
+    ) -> Result<(), Failure> {
+        new["spec"] = old["spec"].clone();
+        Ok(())
+    }
+
+    fn validate(&self, object: &Value) -> Vec<FieldError> {
+        let mut faults = Faults::default();
+        for finalizer in items(object, "/spec/finalizers") {
+            let (name, at) = (word(finalizer), Place::Root("spec.finalizers"));
+            faults.qualified_name(at, name);
+            if !name.contains('/') && !STANDARD.contains(&name) {
+                let why = "name is neither a standard finalizer name nor is it fully qualified";
+                faults.invalid(at, name, why);
+            }
+        }
+        security_levels(&object["metadata"]["labels"], &mut faults);
+        faults.found()
+    }
+
+    fn validate_update(&self, new: &Value, _: &Value) -> Vec<FieldError> {
+        let is_going = !at(new, "/metadata/deletionTimestamp").is_null();
+        let (phase, why) = if is_going {
+            (
+                "Terminating",
+                "may only be 'Terminating' if `deletionTimestamp` is not empty",
+            )
+        } else {
+            (
+                "Active",
+                "may only be 'Active' if `deletionTimestamp` is empty",
+            )
+        };
+        let found = &new["status"]["phase"];
+        let mut faults = Faults::default();
+        if found != phase {
+            faults.invalid(Place::Root("status.Phase"), word(found), why);
+        }
+        faults.found()
+    }
+
+    fn validate_delete(&self, _: &RequestContext, object: &Value) -> Result<(), Failure> {
+        let name = text(object, "/metadata/name");
+        if LASTING.contains(&name) {
+            let why = "this namespace may not be deleted";
+            return Err(Failure::forbidden("", "namespaces", name, why));
+        }
+        Ok(())
+    }
+
+    fn begin_delete(&self, object: &mut Value) {
+        if let Some(status) = child(object, "status") {
+            status["phase"] = "Terminating".into();
+        }
+    }
+
+    fn holds_deletion(&self, object: &Value) -> bool {
+        !items(object, "/spec/finalizers").is_empty()
+    }
+}
+
+/// Labels by which members judge the pods of a namespace.
+fn security_levels(labels: &Value, faults: &mut Faults) {
+    let place = Place::Root("metadata.labels");
+    for mode in ["enforce", "audit", "warn"] {
+        let label = format!("pod-security.kubernetes.io/{mode}");
+        let known = ["privileged", "baseline", "restricted"];
+        if let Some(level) = labels[&label]
+            .as_str()
+            .filter(|level| !known.contains(level))
+        {
+            let why = format!("must be one of {}", known.join(", "));
+            faults.invalid(place.key(&label), level, &why);
+        }
+        let label = format!("{label}-version");
+        let is_version = |text: &str| {
+            let minor = text.strip_prefix("v1.");
+            let is_number = |minor: &str| minor == "0" || !minor.starts_with('0');
+            text == "latest"
+                || minor.is_some_and(|minor| is_number(minor) && minor.parse::<u32>().is_ok())
+        };
+        if let Some(version) = labels[&label].as_str().filter(|text| !is_version(text)) {
+            faults.invalid(place.key(&label), version, "must be \"latest\" or \"v1.x\"");
+        }
+    }
+}
+
+/// Writes `spec.finalizers`, and the metadata that comes with them.
+pub fn finalize() -> Subresource {
+    Subresource {
+        name: "finalize",
+        kind: SubresourceKind::PutPart(|_, body, stored| {
+            let mut object = body.clone();
+            let finalizers = items(body, "/spec/finalizers").to_vec();
+            object["spec"] = json!({"finalizers": finalizers});
+            object["status"] = stored["status"].clone();
+            Ok(object)
+        }),
+    }
+}

@@ -1,0 +1,257 @@
+//! The parts of objects that only a node could answer. No pod runs here: what keeps each from an answer is said in the words
+//! of the reference server.
+
+use evenkeel_api::{
+    kind::{Elsewhere, Parameters, Subresource, SubresourceKind},
+    status::Failure,
+};
+use evenkeel_shared::field::FieldError;
+use http::StatusCode;
+use serde_json::Value;
+
+use crate::json::{items, text};
+
+/// Log, shell, ports and proxy.
+pub fn parts() -> [Subresource; 5] {
+    let part = |name, part| Subresource {
+        name,
+        kind: SubresourceKind::Elsewhere(part),
+    };
+    [
+        part("attach", &ATTACH),
+        part("exec", &EXEC),
+        part("log", &LOG),
+        part("portforward", &PORTS),
+        part("proxy", &PROXY),
+    ]
+}
+
+/// What a kubelet would answer.
+pub fn of_node() -> Subresource {
+    Subresource {
+        name: "proxy",
+        kind: SubresourceKind::Elsewhere(&NODE),
+    }
+}
+
+/// What the pods behind a service would answer.
+pub fn of_service() -> Subresource {
+    Subresource {
+        name: "proxy",
+        kind: SubresourceKind::Elsewhere(&SERVICE),
+    }
+}
+
+const PROXIED: &[&str] = &["create", "delete", "get", "patch", "update"];
+
+static NODE: Elsewhere = Elsewhere {
+    options: "NodeProxyOptions",
+    verbs: PROXIED,
+    check: |_, _| Ok(()),
+    refuse: |node, _| {
+        if items(node, "/status/addresses").is_empty() {
+            let why = "no preferred addresses found; known addresses: []";
+            return Err(Failure::bare_internal(why));
+        }
+        Err(unreachable("nodes are not reached from here"))
+    },
+};
+
+static SERVICE: Elsewhere = Elsewhere {
+    options: "ServiceProxyOptions",
+    verbs: PROXIED,
+    check: |_, _| Ok(()),
+    refuse: |service, _| {
+        Err(unavailable(format!(
+            "no endpoints available for service \"{}\"",
+            text(service, "/metadata/name")
+        )))
+    },
+};
+
+fn unreachable(why: &str) -> Failure {
+    unavailable(format!("error trying to reach service: {why}"))
+}
+
+fn unavailable(why: String) -> Failure {
+    Failure::new(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", why)
+}
+
+const STREAMED: &[&str] = &["create", "get"];
+
+static ATTACH: Elsewhere = Elsewhere {
+    options: "PodAttachOptions",
+    verbs: STREAMED,
+    check: |_, _| Ok(()),
+    refuse: stream,
+};
+
+static EXEC: Elsewhere = Elsewhere {
+    options: "PodExecOptions",
+    verbs: STREAMED,
+    check: |_, _| Ok(()),
+    refuse: stream,
+};
+
+static LOG: Elsewhere = Elsewhere {
+    options: "Pod",
+    verbs: &["get"],
+    check: log_options,
+    refuse: |pod, parameters| {
+        container(pod, parameters)?;
+        match text(pod, "/spec/nodeName") {
+            "" => Ok(()),
+            node => Err(unknown_node(node)),
+        }
+    },
+};
+
+static PORTS: Elsewhere = Elsewhere {
+    options: "PodPortForwardOptions",
+    verbs: STREAMED,
+    check: |_, _| Ok(()),
+    refuse: |pod, _| host(pod),
+};
+
+static PROXY: Elsewhere = Elsewhere {
+    options: "PodProxyOptions",
+    verbs: PROXIED,
+    check: |_, _| Ok(()),
+    refuse: |pod, _| {
+        if text(pod, "/status/podIP").is_empty() {
+            return Err(Failure::bad_request("address not allowed"));
+        }
+        Err(unreachable("pods do not run here"))
+    },
+};
+
+fn stream(pod: &Value, parameters: Parameters<'_>) -> Result<(), Failure> {
+    container(pod, parameters)?;
+    host(pod)
+}
+
+/// Where it runs.
+fn host(pod: &Value) -> Result<(), Failure> {
+    match text(pod, "/spec/nodeName") {
+        "" => Err(Failure::bad_request(format!(
+            "pod {} does not have a host assigned",
+            text(pod, "/metadata/name")
+        ))),
+        node => Err(unknown_node(node)),
+    }
+}
+
+/// The reference server takes the node for a pod here.
+fn unknown_node(node: &str) -> Failure {
+    Failure::not_found("", "pods", node)
+}
+
+/// The container that is asked for, or the only one, has to be there.
+fn container(pod: &Value, parameters: Parameters<'_>) -> Result<(), Failure> {
+    let pod_name = text(pod, "/metadata/name");
+    let names = |list: &str| {
+        let containers = items(pod, &format!("/spec/{list}")).iter();
+        containers
+            .map(|container| text(container, "/name"))
+            .collect::<Vec<_>>()
+    };
+    let (containers, first) = (names("containers"), names("initContainers"));
+    let wanted = parameters("container").unwrap_or_default();
+    if !wanted.is_empty() {
+        let mut known = containers.iter().chain(&first).copied();
+        if known.any(|name| name == wanted) || names("ephemeralContainers").contains(&&*wanted) {
+            return Ok(());
+        }
+        return Err(Failure::bad_request(format!(
+            "container {wanted} is not valid for pod {pod_name}"
+        )));
+    }
+    if containers.len() == 1 {
+        return Ok(());
+    }
+    let mut why = format!(
+        "a container name must be specified for pod {pod_name}, choose one of: [{}]",
+        containers.join(" ")
+    );
+    if !first.is_empty() {
+        why = format!("{why} or one of the init containers: [{}]", first.join(" "));
+    }
+    Err(Failure::bad_request(why))
+}
+
+fn log_options(name: &str, parameters: Parameters<'_>) -> Result<(), Failure> {
+    let mut errors = Vec::new();
+    for (field, least) in [("tailLines", 0), ("limitBytes", 1), ("sinceSeconds", 1)] {
+        let Some(value) = parameters(field).filter(|value| !value.is_empty()) else {
+            continue;
+        };
+        let Ok(number) = value.parse::<i64>() else {
+            return Err(Failure::bad_request(format!(
+                "strconv.ParseInt: parsing {}: invalid syntax",
+                Value::from(value)
+            )));
+        };
+        if number < least {
+            let why = if least == 0 {
+                "must be greater than or equal to 0"
+            } else {
+                "must be greater than 0"
+            };
+            errors.push(FieldError::invalid(field, &number.into(), why));
+        }
+    }
+    if errors.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::invalid("", "PodLogOptions", name, &errors))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn what_keeps_a_part_from_an_answer_is_said() {
+        let waiting = json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c"}]}});
+        let running = json!({"metadata": {"name": "p"}, "spec": {"nodeName": "n", "containers": [{"name": "c"}, {"name": "d"}]}});
+        let table: [(&Elsewhere, &Value, &str, &str); 7] = [
+            (&LOG, &waiting, "", ""),
+            (&LOG, &waiting, "x", "container x is not valid for pod p"),
+            (&LOG, &running, "c", "pods \"n\" not found"),
+            (
+                &EXEC,
+                &running,
+                "",
+                "a container name must be specified for pod p, choose one of: [c d]",
+            ),
+            (&EXEC, &waiting, "", "pod p does not have a host assigned"),
+            (&PORTS, &waiting, "", "pod p does not have a host assigned"),
+            (&PROXY, &waiting, "", "address not allowed"),
+        ];
+        for (part, pod, container, want) in table {
+            let parameter = |name: &str| (name == "container").then(|| container.to_owned());
+            let got = (part.refuse)(pod, &parameter);
+            let got = got.err().map(|failure| failure.message);
+            assert_eq!(got.unwrap_or_default(), want, "{}", part.options);
+        }
+    }
+
+    #[test]
+    fn options_of_a_log_are_numbers() {
+        for (value, want) in [
+            ("5", ""),
+            (
+                "-1",
+                "PodLogOptions \"p\" is invalid: tailLines: Invalid value: -1: must be greater than or equal to 0",
+            ),
+            ("x", "strconv.ParseInt: parsing \"x\": invalid syntax"),
+        ] {
+            let parameter = |name: &str| (name == "tailLines").then(|| value.to_owned());
+            let got = (LOG.check)("p", &parameter);
+            let got = got.err().map(|failure| failure.message);
+            assert_eq!(got.unwrap_or_default(), want);
+        }
+    }
+}

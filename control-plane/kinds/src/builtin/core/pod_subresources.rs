@@ -1,0 +1,280 @@
+//! The parts of a Pod that change what no update may: containers that are added to look at it, and its resources.
+
+use std::sync::Arc;
+
+use evenkeel_api::{
+    clock,
+    kind::{Kind, Subresource, SubresourceKind},
+    loopback::Client,
+    status::Failure,
+};
+use http::StatusCode;
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use super::pods::qos_class;
+use crate::{
+    field_errors::{Faults, Place, each},
+    internal,
+    json::{child, drop_field, items, keep, list, text, word},
+};
+
+/// How often a change is tried again when others come in between.
+pub const ATTEMPTS: usize = 16;
+
+/// Containers for debugging.
+pub const EPHEMERAL: &str = "ephemeralcontainers";
+/// Resources while it runs.
+pub const RESIZE: &str = "resize";
+
+/// Both.
+pub fn parts() -> [Subresource; 2] {
+    [
+        Subresource {
+            name: EPHEMERAL,
+            kind: SubresourceKind::Part(|_, body, stored| Ok(with_ephemeral(body, stored))),
+        },
+        Subresource {
+            name: RESIZE,
+            kind: SubresourceKind::Part(|_, body, stored| Ok(resized(body, stored))),
+        },
+    ]
+}
+
+/// Pods as they are served.
+pub fn served(client: &Client) -> Result<Arc<Kind>, Failure> {
+    let table = client.server().registry().table();
+    let kind = table.find_kind("", "Pod").cloned();
+    kind.ok_or_else(|| Failure::internal("pods are not served"))
+}
+
+/// The failure of a change to a pod that others change all the time.
+pub fn changing(name: &str) -> Failure {
+    Failure::new(
+        StatusCode::CONFLICT,
+        "Conflict",
+        format!("the pod \"{name}\" changes too fast, please try again"),
+    )
+}
+
+/// Puts a condition into a status. Its time is that of the last change from one status to another.
+pub fn set_condition(object: &mut Value, now: Timestamp, mut told: Value) {
+    let Some(status) = child(object, "status") else {
+        return;
+    };
+    crate::json::fill(status, "conditions", json!([]));
+    let Some(conditions) = status["conditions"].as_array_mut() else {
+        return;
+    };
+    told["lastTransitionTime"] = clock::seconds(now).into();
+    let known = conditions
+        .iter_mut()
+        .find(|known| known["type"] == told["type"]);
+    match known {
+        Some(known) => {
+            if known["status"] == told["status"] {
+                told["lastTransitionTime"] = known["lastTransitionTime"].clone();
+            }
+            *known = told;
+        }
+        None => conditions.push(told),
+    }
+}
+
+fn with_ephemeral(body: &Value, stored: &Value) -> Value {
+    let mut pod = stored.clone();
+    keep(&mut pod["spec"], &body["spec"], "ephemeralContainers");
+    pod
+}
+
+/// The containers of a pod, with those that are done before it starts.
+const CONTAINERS: [&str; 2] = ["containers", "initContainers"];
+
+fn resized(body: &Value, stored: &Value) -> Value {
+    let mut pod = stored.clone();
+    if !are_in_order(&body["spec"], &stored["spec"]) {
+        // What is wrong with that is found by the check.
+        for field in CONTAINERS {
+            keep(&mut pod["spec"], &body["spec"], field);
+        }
+        return pod;
+    }
+    keep(&mut pod["spec"], &body["spec"], "resources");
+    for field in CONTAINERS {
+        let wanted = list(&body["spec"][field]);
+        let containers = crate::json::each(&mut pod["spec"], field);
+        for (container, wanted) in containers.zip(wanted) {
+            keep(container, wanted, "resources");
+            keep(container, wanted, "resizePolicy");
+        }
+    }
+    pod
+}
+
+fn are_in_order(new: &Value, old: &Value) -> bool {
+    CONTAINERS.iter().all(|field| {
+        let names = |spec: &Value| {
+            let names = list(&spec[*field]).iter();
+            names
+                .map(|container| container["name"].clone())
+                .collect::<Vec<_>>()
+        };
+        names(new) == names(old)
+    })
+}
+
+/// What is wrong with a change of ephemeral containers: those that are there stay as they are.
+pub fn check_ephemeral(new: &Value, old: &Value, faults: &mut Faults) {
+    let (place, added) = (
+        Place::Root("spec.ephemeralContainers"),
+        items(new, "/spec/ephemeralContainers"),
+    );
+    for before in items(old, "/spec/ephemeralContainers") {
+        let name = text(before, "/name");
+        match added
+            .iter()
+            .find(|container| text(container, "/name") == name)
+        {
+            None => {
+                let why = format!("existing ephemeral containers \"{name}\" may not be removed\n");
+                faults.forbidden(place, &why);
+            }
+            Some(now) if now != before => {
+                let change = internal::difference("core.EphemeralContainer", before, now);
+                let why = format!(
+                    "existing ephemeral containers \"{name}\" may not be changed\n{change}"
+                );
+                faults.forbidden(place, &why);
+            }
+            Some(_) => {}
+        }
+    }
+}
+
+/// What is wrong with a change of resources: cpu and memory alone may be others, and the pod stays of its class.
+pub fn check_resize(new: &Value, old: &Value, faults: &mut Faults) {
+    let at = Place::Root("spec");
+    let class = text(old, "/status/qosClass");
+    if !class.is_empty() && class != qos_class(new) {
+        let why = "Pod QOS Class may not change as a result of resizing";
+        faults.invalid(at, class, why);
+    }
+    if !are_in_order(&new["spec"], &old["spec"]) {
+        faults.forbidden(at, "containers may not be renamed or reordered on resize");
+        return;
+    }
+    for field in CONTAINERS {
+        let before = list(&old["spec"][field]);
+        each(&new["spec"][field], at.field(field), |container, at| {
+            let name = word(&container["name"]);
+            let Some(before) = before.iter().find(|one| word(&one["name"]) == name) else {
+                return;
+            };
+            check_resources(container, before, at, faults);
+        });
+    }
+}
+
+fn check_resources(new: &Value, old: &Value, at: Place<'_>, faults: &mut Faults) {
+    let mut others = [new.clone(), old.clone()];
+    for (part, what) in [
+        ("requests", "resource requests"),
+        ("limits", "resource limits"),
+    ] {
+        let before = old["resources"][part].as_object().into_iter().flatten();
+        let now = &new["resources"][part];
+        if before.into_iter().any(|(name, _)| now[name].is_null()) {
+            let place = at.field("resources");
+            faults.forbidden(place.field(part), &format!("{what} cannot be removed"));
+        }
+        for container in &mut others {
+            for resource in ["cpu", "memory"] {
+                drop_field(&mut container["resources"][part], resource);
+            }
+            if container["resources"][part]
+                .as_object()
+                .is_none_or(serde_json::Map::is_empty)
+            {
+                drop_field(&mut container["resources"], part);
+            }
+            drop_field(container, "resizePolicy");
+        }
+    }
+    if others[0] != others[1] {
+        faults.forbidden(
+            Place::Root("spec"),
+            "only cpu and memory resources are mutable",
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn texts(check: impl FnOnce(&mut Faults)) -> Vec<String> {
+        let mut faults = Faults::default();
+        check(&mut faults);
+        let texts = faults.found().into_iter().map(|error| error.to_string());
+        texts
+            .map(|text| text.lines().next().unwrap_or_default().to_owned())
+            .collect()
+    }
+
+    fn pod(cpu: &str, more: &Value) -> Value {
+        let resources = json!({"requests": {"cpu": cpu}, "limits": {"x.io/gpu": "1"}});
+        let mut container = json!({"name": "c", "image": "i", "resources": resources});
+        for (field, value) in more.as_object().into_iter().flatten() {
+            container[field] = value.clone();
+        }
+        json!({"spec": {"containers": [container]}, "status": {"qosClass": "Burstable"}})
+    }
+
+    #[test]
+    fn only_cpu_and_memory_are_resized() {
+        let stored = pod("1", &json!({}));
+        let gpu = json!({"resources": {"requests": {"cpu": "1"}, "limits": {"x.io/gpu": "2"}}});
+        let none = json!({"resources": {"limits": {"cpu": "1", "x.io/gpu": "1"}}});
+        let table = [
+            (pod("2", &json!({})), vec![]),
+            (
+                pod("1", &gpu),
+                vec!["spec: Forbidden: only cpu and memory resources are mutable"],
+            ),
+            (
+                pod("1", &none),
+                vec![
+                    "spec.containers[0].resources.requests: Forbidden: resource requests cannot be removed",
+                ],
+            ),
+        ];
+        for (wanted, want) in table {
+            let next = resized(&wanted, &stored);
+            assert_eq!(texts(|faults| check_resize(&next, &stored, faults)), want);
+        }
+    }
+
+    #[test]
+    fn ephemeral_containers_are_only_added() {
+        let with =
+            |image: &str| json!({"spec": {"ephemeralContainers": [{"name": "e", "image": image}]}});
+        let table = [
+            (json!({}), with("a"), ""),
+            (with("a"), with("a"), ""),
+            (
+                with("a"),
+                with("b"),
+                "spec.ephemeralContainers: Forbidden: existing ephemeral containers \"e\" may not be changed",
+            ),
+            (
+                with("a"),
+                json!({}),
+                "spec.ephemeralContainers: Forbidden: existing ephemeral containers \"e\" may not be removed",
+            ),
+        ];
+        for (old, new, want) in table {
+            let found = texts(|faults| check_ephemeral(&new, &old, faults));
+            assert_eq!(found.join(""), want);
+        }
+    }
+}

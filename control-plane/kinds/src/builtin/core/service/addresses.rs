@@ -1,0 +1,213 @@
+//! The addresses and node ports that a Service asks for. The reference server allocates them before it looks at the rest
+//! of a Service, so that what is wrong with them is told alone.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
+
+use serde_json::{Value, json};
+
+use super::update::{has_node_ports, is_external_name};
+use crate::{
+    field_errors::{Faults, Place, each},
+    json::{drop_field, fill, list, number, word},
+};
+
+/// The node ports that a member allocates, where its flags say nothing else.
+const NODE_PORTS: std::ops::RangeInclusive<i64> = 30_000..=32_767;
+
+/// Whether it wants no address of its own.
+pub fn is_headless(spec: &Value) -> bool {
+    spec["clusterIP"] == "None"
+}
+
+/// What selects no pods may have addresses of any family.
+fn selects(spec: &Value) -> bool {
+    let selector = spec["selector"].as_object();
+    selector.is_some_and(|selector| !selector.is_empty())
+}
+
+/// Completes what a client says in one of two fields, and what the reference server allocates to a service that wants no
+/// address: nobody owns that.
+pub fn complete(spec: &mut Value) {
+    if is_external_name(spec) {
+        drop_field(spec, "internalTrafficPolicy");
+        return;
+    }
+    let address = word(&spec["clusterIP"]).to_owned();
+    if !address.is_empty() {
+        fill(spec, "clusterIPs", json!([address]));
+    }
+    if !is_headless(spec) {
+        return;
+    }
+    let is_any = !selects(spec);
+    let policy = if is_any {
+        "RequireDualStack"
+    } else {
+        "SingleStack"
+    };
+    fill(spec, "ipFamilyPolicy", policy);
+    let mut faults = Faults::default();
+    refused(spec, None, &mut faults);
+    if faults.count() > 0 {
+        return;
+    }
+    fill(spec, "ipFamilies", json!(["IPv4"]));
+    let other = match list(&spec["ipFamilies"]) {
+        [only] if is_any && spec["ipFamilyPolicy"] != "SingleStack" => {
+            if only == "IPv4" {
+                "IPv6"
+            } else {
+                "IPv4"
+            }
+        }
+        _ => return,
+    };
+    if let Some(families) = spec["ipFamilies"].as_array_mut() {
+        families.push(other.into());
+    }
+}
+
+/// What cannot be allocated. The first group of mistakes hides the others.
+pub fn refused(spec: &Value, old: Option<&Value>, faults: &mut Faults) {
+    if is_external_name(spec) {
+        return;
+    }
+    let at = Place::Root("spec");
+    let checks = [related, stacks, node_ports];
+    for check in checks {
+        check(spec, old, at, faults);
+        if faults.count() > 0 {
+            return;
+        }
+    }
+}
+
+/// Addresses and families, each for itself and together.
+fn related(spec: &Value, old: Option<&Value>, at: Place<'_>, faults: &mut Faults) {
+    let (single, several) = (&spec["clusterIP"], list(&spec["clusterIPs"]));
+    let (place, is_named) = (at.field("clusterIPs"), !word(single).is_empty());
+    let given = match several {
+        [] if is_named => std::slice::from_ref(single),
+        _ => several,
+    };
+    if is_named && given.first() != Some(single) {
+        let why = "first value must match `clusterIP`";
+        faults.invalid(place, given.to_vec(), why);
+    } else if !is_named && !given.is_empty() {
+        let why = "must be empty when `clusterIP` is not specified";
+        faults.invalid(place, given.to_vec(), why);
+    }
+    let mut seen = BTreeSet::new();
+    each(&spec["ipFamilies"], at.field("ipFamilies"), |family, at| {
+        faults.one_of(at, family, &["IPv4", "IPv6"]);
+        if !seen.insert(word(family)) {
+            faults.duplicate(at, family.clone());
+        }
+    });
+    let policies = ["PreferDualStack", "RequireDualStack", "SingleStack"];
+    let policy = &spec["ipFamilyPolicy"];
+    faults.one_of(at.field("ipFamilyPolicy"), policy, &policies);
+    let known = old.map(|old| list(&old["clusterIPs"]));
+    let known = known.unwrap_or_default();
+    let mut are_addresses = true;
+    for (index, address) in given.iter().enumerate() {
+        let before = faults.count();
+        if index == 0 && address == "None" {
+            if given.len() > 1 {
+                let why = "'None' must be the first and only value";
+                faults.invalid(place, given.to_vec(), why);
+            }
+        } else if !known.contains(address) {
+            faults.address(place.index(index), word(address));
+        }
+        are_addresses &= faults.count() == before;
+    }
+    if given.len() > 2 {
+        let why = "may only hold up to 2 values";
+        faults.invalid(place, given.to_vec(), why);
+    }
+    if !are_addresses || is_headless(spec) {
+        return;
+    }
+    let is_sixth = |address: &Value| word(address).parse::<IpAddr>().is_ok_and(|ip| ip.is_ipv6());
+    let sixths = given.iter().filter(|address| is_sixth(address)).count();
+    if given.len() > 1 && (sixths == 0 || sixths == given.len()) {
+        let why = "may specify no more than one IP for each IP family";
+        faults.invalid(place, given.to_vec(), why);
+    }
+    let families = list(&spec["ipFamilies"]).iter().map(word);
+    for (index, (address, family)) in given.iter().zip(families).enumerate() {
+        let is_wrong = match family {
+            "IPv4" => is_sixth(address),
+            "IPv6" => !is_sixth(address),
+            _ => false,
+        };
+        if is_wrong {
+            let why = format!("expected an {family} value as indicated by `ipFamilies[{index}]`");
+            faults.invalid(place.index(index), address.clone(), &why);
+        }
+    }
+}
+
+/// How many addresses there are, against how many are wanted.
+fn stacks(spec: &Value, old: Option<&Value>, at: Place<'_>, faults: &mut Faults) {
+    let place = at.field("ipFamilyPolicy");
+    let policy = match word(&spec["ipFamilyPolicy"]) {
+        "" if is_headless(spec) && !selects(spec) => "RequireDualStack",
+        "" => "SingleStack",
+        policy => policy,
+    };
+    let parts = [
+        ("clusterIPs", "cluster IP", "cluster IPs"),
+        ("ipFamilies", "IP family", "IP families"),
+    ];
+    for (field, one, all) in parts {
+        let now = list(&spec[field]).len();
+        let before = old.map_or(0, |old| list(&old[field]).len());
+        if policy == "SingleStack" && now == 2 {
+            let why = format!(
+                "must be 'RequireDualStack' or 'PreferDualStack' when multiple {all} are specified"
+            );
+            faults.invalid(place, policy, &why);
+        } else if policy != "SingleStack" && now > 0 && now < before {
+            let why = format!("must be 'SingleStack' to release the secondary {one}");
+            faults.invalid(place, policy, &why);
+        }
+    }
+}
+
+/// Node ports are in the usual range, and each is given once. The first mistake ends the search.
+fn node_ports(spec: &Value, old: Option<&Value>, at: Place<'_>, faults: &mut Faults) {
+    if !has_node_ports(spec) {
+        return;
+    }
+    let mut taken = old.map_or_else(BTreeSet::new, given_ports);
+    // The same port of another protocol may have the same node port.
+    let mut by_port = BTreeMap::new();
+    each(&spec["ports"], at.field("ports"), |port, at| {
+        let (number, on_node) = (number(port, "/port"), number(port, "/nodePort"));
+        if on_node == 0 || faults.count() > 0 || by_port.get(&number) == Some(&on_node) {
+            return;
+        }
+        by_port.entry(number).or_insert(on_node);
+        let is_new = taken.insert(on_node);
+        let why = if !NODE_PORTS.contains(&on_node) && is_new {
+            "provided port is not in the valid range. The range of valid ports is 30000-32767"
+        } else if !is_new && old.is_none() {
+            "provided port is already allocated"
+        } else {
+            return;
+        };
+        faults.invalid(at.field("nodePort"), on_node, why);
+    });
+}
+
+/// The node ports that are given.
+pub fn given_ports(spec: &Value) -> BTreeSet<i64> {
+    let ports = list(&spec["ports"]).iter();
+    let ports = ports.map(|port| number(port, "/nodePort"));
+    ports.filter(|port| *port != 0).collect()
+}

@@ -1,0 +1,438 @@
+//! PersistentVolumeClaim and PersistentVolume, as templates.
+
+use evenkeel_api::{
+    kind::{Column, RequestContext, Strategy},
+    status::Failure,
+};
+use evenkeel_shared::{field::FieldError, quantity::Quantity};
+use serde_json::Value;
+
+use super::{pointer, resize};
+use crate::{
+    builtin::{
+        pod_spec,
+        pod_spec::{claim, scheduling},
+        warnings,
+    },
+    column::{age, shown, wide},
+    field_errors::{Faults, Place},
+    internal,
+    json::{at, child, drop_field, drop_nothing, fill, items, keep, text, word},
+    print,
+};
+
+pub fn claim_columns() -> Vec<Column> {
+    vec![
+        shown(
+            "Status",
+            "string",
+            "phase represents the current phase of PersistentVolumeClaim.",
+            |object, _| phase(object),
+        ),
+        shown(
+            "Volume",
+            "string",
+            "volumeName is the binding reference to the PersistentVolume backing this claim.",
+            |object, _| text(object, "/spec/volumeName").into(),
+        ),
+        shown(
+            "Capacity",
+            "string",
+            "capacity represents the actual resources of the underlying volume.",
+            |object, _| bound(object, text(object, "/status/capacity/storage")),
+        ),
+        shown(
+            "Access Modes",
+            "string",
+            "accessModes contains the actual access modes the volume backing the PVC has. More info: https://kubernetes.io/docs/concepts/storage/persistent-volumes#access-modes-1",
+            |object, _| {
+                bound(
+                    object,
+                    &print::access_modes(items(object, "/status/accessModes")),
+                )
+            },
+        ),
+        shown(
+            "StorageClass",
+            "string",
+            "StorageClass of the pvc",
+            |object, _| text(object, "/spec/storageClassName").into(),
+        ),
+        shown(
+            "VolumeAttributesClass",
+            "string",
+            "VolumeAttributesClass of the pvc",
+            |object, _| print::scalar(object, "/spec/volumeAttributesClassName", "<unset>").into(),
+        ),
+        age(),
+        wide(
+            "VolumeMode",
+            "string",
+            "volumeMode defines what type of volume is required by the claim. Value of Filesystem is implied when not included in claim spec.",
+            |object, _| print::scalar(object, "/spec/volumeMode", "<unset>").into(),
+        ),
+    ]
+}
+
+pub fn volume_columns() -> Vec<Column> {
+    vec![
+        pointer(
+            "Capacity",
+            "string",
+            "capacity is the description of the persistent volume's resources and capacity. More info: https://kubernetes.io/docs/concepts/storage/persistent-volumes#capacity",
+            "/spec/capacity/storage",
+        ),
+        shown(
+            "Access Modes",
+            "string",
+            "accessModes contains all ways the volume can be mounted. More info: https://kubernetes.io/docs/concepts/storage/persistent-volumes#access-modes",
+            |object, _| print::access_modes(items(object, "/spec/accessModes")).into(),
+        ),
+        pointer(
+            "Reclaim Policy",
+            "string",
+            "persistentVolumeReclaimPolicy defines what happens to a persistent volume when released from its claim. Valid options are Retain (default for manually created PersistentVolumes), Delete (default for dynamically provisioned PersistentVolumes), and Recycle (deprecated). Recycle must be supported by the volume plugin underlying this PersistentVolume. More info: https://kubernetes.io/docs/concepts/storage/persistent-volumes#reclaiming",
+            "/spec/persistentVolumeReclaimPolicy",
+        ),
+        shown(
+            "Status",
+            "string",
+            "phase indicates if a volume is available, bound to a claim, or released by a claim. More info: https://kubernetes.io/docs/concepts/storage/persistent-volumes#phase",
+            |object, _| phase(object),
+        ),
+        shown(
+            "Claim",
+            "string",
+            "claimRef is part of a bi-directional binding between PersistentVolume and PersistentVolumeClaim. Expected to be non-nil when bound. claim.VolumeName is the authoritative bind between PV and PVC. More info: https://kubernetes.io/docs/concepts/storage/persistent-volumes#binding",
+            |object, _| {
+                let claim = at(object, "/spec/claimRef");
+                if claim.is_null() {
+                    return "".into();
+                }
+                format!("{}/{}", text(claim, "/namespace"), text(claim, "/name")).into()
+            },
+        ),
+        shown(
+            "StorageClass",
+            "string",
+            "StorageClass of the pv",
+            |object, _| text(object, "/spec/storageClassName").into(),
+        ),
+        shown(
+            "VolumeAttributesClass",
+            "string",
+            "VolumeAttributesClass of the pv",
+            |object, _| print::scalar(object, "/spec/volumeAttributesClassName", "<unset>").into(),
+        ),
+        shown(
+            "Reason",
+            "string",
+            "reason is a brief CamelCase string that describes any failure and is meant for machine parsing and tidy display in the CLI.",
+            |object, _| text(object, "/status/reason").into(),
+        ),
+        age(),
+        wide(
+            "VolumeMode",
+            "string",
+            "volumeMode defines if a volume is intended to be used with a formatted filesystem or to remain in raw block state. Value of Filesystem is implied when not included in spec.",
+            |object, _| print::scalar(object, "/spec/volumeMode", "<unset>").into(),
+        ),
+    ]
+}
+
+fn phase(object: &Value) -> Value {
+    if at(object, "/metadata/deletionTimestamp").is_null() {
+        text(object, "/status/phase").into()
+    } else {
+        "Terminating".into()
+    }
+}
+
+/// Shown only when the claim is bound to a volume.
+fn bound(object: &Value, shown: &str) -> Value {
+    if text(object, "/spec/volumeName").is_empty() {
+        "".into()
+    } else {
+        shown.into()
+    }
+}
+
+pub struct Claim;
+
+impl Strategy for Claim {
+    fn default(&self, object: &mut Value) {
+        drop_nothing(object);
+        if let Some(spec) = child(object, "spec") {
+            fill(spec, "volumeMode", "Filesystem");
+        }
+        if let Some(amounts) = object.pointer_mut("/spec/resources/requests") {
+            pod_spec::canonical(amounts);
+        }
+        if let Some(status) = child(object, "status") {
+            fill(status, "phase", "Pending");
+        }
+    }
+
+    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), Failure> {
+        if let Some(spec) = child(object, "spec") {
+            settle_source(spec);
+        }
+        if let Some(status) = child(object, "status") {
+            fill(status, "phase", "Pending");
+        }
+        Ok(())
+    }
+
+    fn validate(&self, object: &Value) -> Vec<FieldError> {
+        let mut faults = Faults::default();
+        claim::spec(&object["spec"], Place::Root("spec"), &mut faults);
+        faults.found()
+    }
+
+    fn warnings(&self, new: &Value, _: Option<&Value>) -> Vec<String> {
+        warnings::claim(new)
+    }
+
+    fn check_part(&self, _: &str, new: &Value, _: &Value, errors: &mut Vec<FieldError>) {
+        let mut faults = Faults::default();
+        resize::status(&new["status"], &mut faults);
+        errors.extend(faults.found());
+    }
+
+    fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
+        let (at, mut faults) = (Place::Root("spec"), Faults::default());
+        let is_bound = new["status"]["phase"] == "Bound";
+        let (was, is) = (
+            &old["spec"],
+            following(&new["spec"], &old["spec"], is_bound),
+        );
+        if *was != is {
+            let change = internal::difference("core.PersistentVolumeClaimSpec", was, &is);
+            let why = format!(
+                "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims\n{change}"
+            );
+            faults.forbidden(at, &why);
+        }
+        if new["spec"]["volumeMode"] != old["spec"]["volumeMode"] {
+            let mode = new["spec"]["volumeMode"].clone();
+            faults.invalid(Place::Root("volumeMode"), mode, "field is immutable");
+        }
+        let storage = |amount: &Value| serde_json::from_value::<Quantity>(amount.clone()).ok();
+        let wanted = |claim: &Value| storage(&claim["spec"]["resources"]["requests"]["storage"]);
+        let there = storage(&old["status"]["capacity"]["storage"]).map_or(0, |there| there.nanos());
+        let nanos = |claim: &Value| wanted(claim).map_or(0, |amount| amount.nanos());
+        if nanos(new) < nanos(old) && nanos(new) <= there {
+            let why = "field can not be less than status.capacity";
+            faults.forbidden(at.field("resources.requests.storage"), why);
+        }
+        faults.found()
+    }
+}
+
+/// The spec of a claim with what may change as it was. Its volume is named once; a class may be given to one that had
+/// none; a bound claim may ask for more.
+fn following(new: &Value, old: &Value, is_bound: bool) -> Value {
+    let mut spec = new.clone();
+    if text(old, "/volumeName").is_empty() {
+        keep(&mut spec, old, "volumeName");
+    }
+    if old["storageClassName"].is_null() {
+        keep(&mut spec, old, "storageClassName");
+    }
+    if is_bound {
+        keep(&mut spec, old, "volumeAttributesClassName");
+        let before = &old["resources"]["requests"]["storage"];
+        if let Some(storage) = spec.pointer_mut("/resources/requests/storage") {
+            *storage = before.clone();
+        }
+    }
+    spec
+}
+
+/// Where the content of a new claim comes from is said in two fields: the older one knows claims and snapshots alone,
+/// and loses everything else.
+fn settle_source(spec: &mut Value) {
+    const SNAPSHOTS: &str = "snapshot.storage.k8s.io";
+    let (older, newer) = (spec["dataSource"].clone(), spec["dataSourceRef"].clone());
+    if !older.is_null() && newer.is_null() {
+        let is_known = match (word(&older["apiGroup"]), word(&older["kind"])) {
+            ("", kind) => kind == "PersistentVolumeClaim",
+            (group, kind) => group == SNAPSHOTS && kind == "VolumeSnapshot",
+        };
+        if is_known {
+            spec["dataSourceRef"] = older;
+        } else {
+            drop_field(spec, "dataSource");
+        }
+    } else if older.is_null() && !newer.is_null() && word(&newer["namespace"]).is_empty() {
+        spec["dataSource"] = newer;
+        drop_field(&mut spec["dataSource"], "namespace");
+    }
+}
+
+pub struct Volume;
+
+fn seconds(context: &RequestContext) -> String {
+    context.now.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
+}
+
+impl Strategy for Volume {
+    fn default(&self, object: &mut Value) {
+        drop_nothing(object);
+        if let Some(spec) = child(object, "spec") {
+            fill(spec, "persistentVolumeReclaimPolicy", "Retain");
+            fill(spec, "volumeMode", "Filesystem");
+            if let Some(path) = spec.get_mut("hostPath") {
+                fill(path, "type", "");
+            }
+        }
+        if let Some(status) = child(object, "status") {
+            fill(status, "phase", "Pending");
+        }
+    }
+
+    fn prepare_create(&self, context: &RequestContext, object: &mut Value) -> Result<(), Failure> {
+        if let Some(status) = child(object, "status") {
+            fill(status, "phase", "Pending");
+            fill(status, "lastPhaseTransitionTime", seconds(context));
+        }
+        Ok(())
+    }
+
+    fn prepare_status(&self, context: &RequestContext, new: &mut Value, old: &Value) {
+        const SINCE: &str = "lastPhaseTransitionTime";
+        let (before, Some(status)) = (&old["status"], child(new, "status")) else {
+            return;
+        };
+        if status["phase"] == before["phase"] {
+            if status[SINCE].is_null() {
+                keep(status, before, SINCE);
+            }
+        } else if status[SINCE].is_null() || status[SINCE] == before[SINCE] {
+            status[SINCE] = seconds(context).into();
+        }
+    }
+
+    fn validate(&self, object: &Value) -> Vec<FieldError> {
+        let (spec, at, mut faults) = (&object["spec"], Place::Root("spec"), Faults::default());
+        claim::access_modes(
+            &spec["accessModes"],
+            "",
+            at.field("accessModes"),
+            &mut faults,
+        );
+        let (capacity, place) = (&spec["capacity"], at.field("capacity"));
+        let sizes = capacity.as_object().into_iter().flatten();
+        if sizes.clone().count() == 0 {
+            faults.required(place, "");
+        }
+        if !sizes.clone().map(|(name, _)| name).eq(["storage"]) {
+            faults.not_supported(place, capacity.clone(), &["storage"]);
+        }
+        for (name, size) in sizes {
+            claim::positive(size, place.key(name), &mut faults);
+        }
+        let policies = ["Delete", "Recycle", "Retain"];
+        let policy = &spec["persistentVolumeReclaimPolicy"];
+        faults.one_of(at.field("persistentVolumeReclaimPolicy"), policy, &policies);
+        let modes = ["Block", "Filesystem"];
+        faults.one_of(at.field("volumeMode"), &spec["volumeMode"], &modes);
+        let (nodes, place) = (&spec["nodeAffinity"], at.field("nodeAffinity"));
+        if !nodes.is_null() && nodes["required"].is_null() {
+            let why = "must specify required node constraints";
+            faults.required(place.field("required"), why);
+        }
+        scheduling::node_selector(&nodes["required"], place.field("required"), &mut faults);
+        if source_of(spec)
+            .as_object()
+            .is_none_or(serde_json::Map::is_empty)
+        {
+            faults.required(at, "must specify a volume type");
+        }
+        if !spec["local"].is_null() && nodes.is_null() {
+            faults.required(place, "Local volume requires node affinity");
+        }
+        pod_spec::validation::volume::persistent(spec, at, &mut faults);
+        let path = word(&spec["hostPath"]["path"]);
+        let is_root =
+            path.starts_with('/') && path.split('/').all(|part| ["", "."].contains(&part));
+        if is_root && policy == "Recycle" {
+            let why = "may not be 'recycle' for a hostPath mount of '/'";
+            faults.forbidden(at.field("persistentVolumeReclaimPolicy"), why);
+        }
+        let class = word(&spec["storageClassName"]);
+        if !class.is_empty() {
+            faults.subdomain(at.field("storageClassName"), class);
+        }
+        if let Some(class) = spec["volumeAttributesClassName"].as_str() {
+            let at = at.field("volumeAttributesClassName");
+            if class.is_empty() {
+                faults.required(at, "an empty string is disallowed");
+            } else {
+                faults.subdomain(at, class);
+            }
+            if spec["csi"].is_null() {
+                let why = "has to be specified when using volumeAttributesClassName";
+                faults.required(Place::Root("spec.csi"), why);
+            }
+        }
+        faults.found()
+    }
+
+    fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
+        let (was, is, mut faults) = (&old["spec"], &new["spec"], Faults::default());
+        let mut source = source_of(is);
+        // A secret for growing may come later.
+        if was["csi"]["controllerExpandSecretRef"].is_null()
+            && let Some(csi) = source.get_mut("csi")
+        {
+            drop_field(csi, "controllerExpandSecretRef");
+        }
+        let before = source_of(was);
+        if source != before {
+            let change = internal::difference("core.PersistentVolumeSource", &before, &source);
+            let why = format!("spec.persistentvolumesource is immutable after creation\n{change}");
+            faults.forbidden(Place::Root("spec").field("persistentvolumesource"), &why);
+        }
+        if was["volumeMode"] != is["volumeMode"] {
+            let why = "field is immutable";
+            faults.invalid(Place::Root("volumeMode"), is["volumeMode"].clone(), why);
+        }
+        let (before, nodes) = (&was["nodeAffinity"], &is["nodeAffinity"]);
+        if !before.is_null() && nodes != before {
+            let shown = match nodes {
+                Value::Null => "null".to_owned(),
+                nodes => internal::shown("core.VolumeNodeAffinity", nodes),
+            };
+            let why = "field is immutable, except for updating from beta label to GA";
+            faults.invalid_as(Place::Root("nodeAffinity"), &shown, why);
+        }
+        faults.found()
+    }
+
+    fn warnings(&self, new: &Value, _: Option<&Value>) -> Vec<String> {
+        warnings::volume(new)
+    }
+}
+
+/// The part of a volume's spec that says where it is.
+fn source_of(spec: &Value) -> Value {
+    let fields = spec.as_object().into_iter().flatten();
+    let source = fields.filter(|(name, _)| !NO_SOURCES.contains(&name.as_str()));
+    source
+        .map(|(name, value)| (name.clone(), value.clone()))
+        .collect()
+}
+
+/// Fields of a volume that do not say where it is.
+const NO_SOURCES: [&str; 9] = [
+    "accessModes",
+    "capacity",
+    "claimRef",
+    "mountOptions",
+    "nodeAffinity",
+    "persistentVolumeReclaimPolicy",
+    "storageClassName",
+    "volumeAttributesClassName",
+    "volumeMode",
+];

@@ -1,0 +1,529 @@
+//! Events, in the core group and in `events.k8s.io`: one thing in two shapes, stored in that of the core group.
+
+use std::sync::Arc;
+
+use evenkeel_api::{
+    kind::{Cell, Column, Conversion, FieldPlace, Kind, NameRule, Strategy},
+    schema::TypeRef,
+};
+use evenkeel_shared::{field::FieldError, validate::names};
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use crate::{
+    builtin,
+    column::{shown, wide},
+    field_errors::{Faults, Place},
+    json::{at, drop_field, fill, number, text},
+    print, schema,
+    validation::immutable,
+};
+
+/// The group of the newer shape.
+const GROUP: &str = "events.k8s.io";
+
+/// What the same field is called in the core group, and in the newer one.
+const NAMES: [(&str, &str); 7] = [
+    ("involvedObject", "regarding"),
+    ("message", "note"),
+    ("source", "deprecatedSource"),
+    ("firstTimestamp", "deprecatedFirstTimestamp"),
+    ("lastTimestamp", "deprecatedLastTimestamp"),
+    ("count", "deprecatedCount"),
+    ("reportingComponent", "reportingController"),
+];
+
+/// Selected are stored events, which have the core group's shape.
+const PLACES: &[FieldPlace] = &[
+    place("source", "source.component"),
+    place("regarding.apiVersion", "involvedObject.apiVersion"),
+    place("regarding.fieldPath", "involvedObject.fieldPath"),
+    place("regarding.kind", "involvedObject.kind"),
+    place("regarding.name", "involvedObject.name"),
+    place("regarding.namespace", "involvedObject.namespace"),
+    place(
+        "regarding.resourceVersion",
+        "involvedObject.resourceVersion",
+    ),
+    place("regarding.uid", "involvedObject.uid"),
+    place("reportingController", "reportingComponent"),
+];
+
+/// Kinds of the group `events.k8s.io`.
+pub fn kinds() -> Vec<Kind> {
+    vec![Kind {
+        strategy: Arc::new(Newer),
+        rechecked: true,
+        home: Some(("", "events")),
+        conversion: Some(Arc::new(Shapes)),
+        ..event(GROUP)
+    }]
+}
+
+/// `v1` Event.
+pub fn core() -> Kind {
+    Kind {
+        strategy: Arc::new(Event),
+        names: NameRule::PathSegment,
+        ..event("")
+    }
+}
+
+fn event(group: &'static str) -> Kind {
+    Kind {
+        short_names: &["ev"],
+        columns: columns(),
+        selectable_fields: &[
+            "involvedObject.apiVersion",
+            "involvedObject.fieldPath",
+            "involvedObject.kind",
+            "involvedObject.name",
+            "involvedObject.namespace",
+            "involvedObject.resourceVersion",
+            "involvedObject.uid",
+            "reason",
+            "regarding.apiVersion",
+            "regarding.fieldPath",
+            "regarding.kind",
+            "regarding.name",
+            "regarding.namespace",
+            "regarding.resourceVersion",
+            "regarding.uid",
+            "reportingComponent",
+            "reportingController",
+            "source",
+            "type",
+        ],
+        field_places: PLACES,
+        unconditional_update: true,
+        create_on_update: true,
+        ..builtin(group, "v1", "Event", "events", "event")
+    }
+}
+
+const fn place(field: &'static str, path: &'static str) -> FieldPlace {
+    FieldPlace {
+        field,
+        path,
+        absent: "",
+    }
+}
+
+/// Renames the fields of an event; `to_core`: of the newer shape, otherwise of the core group's.
+fn rename(object: &mut Value, to_core: bool) {
+    let Some(fields) = object.as_object_mut() else {
+        return;
+    };
+    for (core, newer) in NAMES {
+        let (from, to) = if to_core {
+            (newer, core)
+        } else {
+            (core, newer)
+        };
+        if let Some(value) = fields.remove(from) {
+            fields.insert(to.into(), value);
+        }
+    }
+}
+
+/// The newer shape, and what is stored of it.
+struct Shapes;
+
+impl Conversion for Shapes {
+    fn storage_version(&self) -> &'static str {
+        "v1"
+    }
+
+    fn changes_what_is_read(&self) -> bool {
+        true
+    }
+
+    fn store(&self, object: &mut Value) {
+        rename(object, true);
+        fill_in(object);
+    }
+
+    fn read(&self, object: &mut Value) {
+        rename(object, false);
+        for field in ["reportingController", "reportingInstance"] {
+            if object[field] == "" {
+                drop_field(object, field);
+            }
+        }
+    }
+
+    fn merge_schema(&self, api_version: &str) -> Option<TypeRef> {
+        schema::named(api_version, "Event")
+    }
+}
+
+/// What events of the core group always have.
+fn fill_in(object: &mut Value) {
+    fill(object, "source", json!({}));
+    fill(object, "reportingComponent", "");
+    fill(object, "reportingInstance", "");
+    for time in ["firstTimestamp", "lastTimestamp", "eventTime"] {
+        if let Some(fields) = object.as_object_mut() {
+            fields.entry(time).or_insert(Value::Null);
+        }
+    }
+}
+
+/// What is at a pointer of the core group's shape, in whichever shape the event is.
+fn either<'a>(object: &'a Value, pointer: &str) -> &'a Value {
+    let found = at(object, pointer);
+    if !found.is_null() {
+        return found;
+    }
+    let rest = pointer.trim_start_matches('/');
+    let (head, tail) = rest.split_once('/').unwrap_or((rest, ""));
+    match NAMES.iter().find(|(core, _)| *core == head) {
+        Some((_, newer)) if tail.is_empty() => at(object, &format!("/{newer}")),
+        Some((_, newer)) => at(object, &format!("/{newer}/{tail}")),
+        None => found,
+    }
+}
+
+fn word<'a>(object: &'a Value, pointer: &str) -> &'a str {
+    either(object, pointer).as_str().unwrap_or_default()
+}
+
+fn columns() -> Vec<Column> {
+    let mut columns = vec![
+        shown(
+            "Last Seen",
+            "string",
+            "The time at which the most recent occurrence of this event was recorded.",
+            |object, now| last_seen(object, now).into(),
+        ),
+        shown(
+            "Type",
+            "string",
+            "Type of this event (Normal, Warning), new types could be added in the future",
+            |object, _| text(object, "/type").into(),
+        ),
+        shown(
+            "Reason",
+            "string",
+            "This should be a short, machine understandable string that gives the reason for the transition into the object's current status.",
+            |object, _| text(object, "/reason").into(),
+        ),
+        shown(
+            "Object",
+            "string",
+            "The object that this event is about.",
+            |object, _| target(object).into(),
+        ),
+        wide(
+            "Subobject",
+            "string",
+            "If referring to a piece of an object instead of an entire object, this string should contain a valid JSON/Go field access statement, such as desiredState.manifest.containers[2]. For example, if the object reference is to a container within a pod, this would take on a value like: \"spec.containers{name}\" (where \"name\" refers to the name of the container that triggered the event) or if no container name is specified \"spec.containers[2]\" (container with index 2 in this pod). This syntax is chosen only to have some well-defined way of referencing a part of an object.",
+            |object, _| word(object, "/involvedObject/fieldPath").into(),
+        ),
+        wide(
+            "Source",
+            "string",
+            "The component reporting this event. Should be a short machine understandable string.",
+            |object, _| source(object).into(),
+        ),
+        shown(
+            "Message",
+            "string",
+            "A human-readable description of the status of this operation.",
+            |object, _| word(object, "/message").trim().into(),
+        ),
+        wide(
+            "First Seen",
+            "string",
+            "The time at which the event was first recorded. (Time of server receipt is in TypeMeta.)",
+            |object, now| first_seen(object, now).into(),
+        ),
+        wide(
+            "Count",
+            "string",
+            "The number of times this event has occurred.",
+            |object, _| count(object).into(),
+        ),
+    ];
+    // The name of an event tells nobody anything: it comes last, and only when asked for.
+    columns.push(Column {
+        name: "Name".into(),
+        type_: "string".into(),
+        format: "name".into(),
+        priority: 1,
+        description: "".into(),
+        cell: Cell::Pointer("/metadata/name"),
+    });
+    columns
+}
+
+fn target(object: &Value) -> String {
+    let kind = word(object, "/involvedObject/kind").to_lowercase();
+    match word(object, "/involvedObject/name") {
+        "" => kind,
+        name => format!("{kind}/{name}"),
+    }
+}
+
+fn source(object: &Value) -> String {
+    let component = print::or(
+        word(object, "/source/component"),
+        word(object, "/reportingComponent"),
+    );
+    match print::or(
+        word(object, "/source/host"),
+        word(object, "/reportingInstance"),
+    ) {
+        "" => component.to_owned(),
+        instance => format!("{component}, {instance}"),
+    }
+}
+
+/// The pointer of a time in the shape of the event.
+fn time<'a>(object: &Value, core: &'a str, newer: &'a str) -> &'a str {
+    if at(object, core).is_null() {
+        newer
+    } else {
+        core
+    }
+}
+
+fn first_seen(object: &Value, now: Timestamp) -> String {
+    let pointer = time(object, "/firstTimestamp", "/deprecatedFirstTimestamp");
+    match print::moment(object, pointer) {
+        Some(_) => print::since(object, pointer, now),
+        None => print::since(object, "/eventTime", now),
+    }
+}
+
+fn last_seen(object: &Value, now: Timestamp) -> String {
+    if !at(object, "/series").is_null() {
+        return print::since(object, "/series/lastObservedTime", now);
+    }
+    let pointer = time(object, "/lastTimestamp", "/deprecatedLastTimestamp");
+    match print::moment(object, pointer) {
+        Some(_) => print::since(object, pointer, now),
+        None => first_seen(object, now),
+    }
+}
+
+fn count(object: &Value) -> i64 {
+    match at(object, "/series/count").as_i64() {
+        Some(count) => count,
+        None => either(object, "/count").as_i64().unwrap_or_default().max(1),
+    }
+}
+
+struct Event;
+
+impl Strategy for Event {
+    fn default(&self, object: &mut Value) {
+        fill_in(object);
+    }
+
+    fn check(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
+        let found = common(new, "reportingComponent");
+        if old.is_none() && !found.is_empty() {
+            // The metadata of a new one is looked at when nothing else is wrong.
+            errors.clear();
+        }
+        errors.extend(found);
+    }
+}
+
+/// What is checked of events in both groups, in the names of the core group. `reporting`: what the reporting component
+/// is called.
+fn common(object: &Value, reporting: &str) -> Vec<FieldError> {
+    let mut errors = Vec::new();
+    let (namespace, about) = (
+        text(object, "/metadata/namespace"),
+        text(object, "/involvedObject/namespace"),
+    );
+    let is_old = at(object, "/eventTime").is_null();
+    // Events about cluster-scoped objects are in `default`, newer ones in `kube-system` as well.
+    let fits = match (about, namespace) {
+        ("", "" | "default") => true,
+        ("", namespace) => !is_old && namespace == "kube-system",
+        (about, namespace) => !is_old || about == namespace,
+    };
+    if !fits {
+        errors.push(FieldError::invalid(
+            "involvedObject.namespace",
+            &about.into(),
+            "does not match event.namespace",
+        ));
+    }
+    if is_old {
+        return errors;
+    }
+    let component = text(object, "/reportingComponent");
+    if component.is_empty() {
+        errors.push(FieldError::required(reporting, ""));
+    }
+    for why in names::qualified_name(component) {
+        errors.push(FieldError::invalid(reporting, &component.into(), &why));
+    }
+    for (field, limit) in [("reportingInstance", 128), ("action", 128), ("reason", 128)] {
+        let value = text(object, &format!("/{field}"));
+        if value.is_empty() {
+            errors.push(FieldError::required(field, ""));
+        }
+        errors.extend(longer(field, value, limit));
+    }
+    errors.extend(longer("message", text(object, "/message"), 1024));
+    errors
+}
+
+fn longer(field: &str, value: &str, limit: usize) -> Option<FieldError> {
+    let why = format!("can have at most {limit} characters");
+    (value.len() > limit).then(|| FieldError::invalid(field, &"".into(), &why))
+}
+
+/// The stricter rules of `events.k8s.io`.
+struct Newer;
+
+/// What may not change of an event in the newer group, in the names of the core group.
+const FIXED: [&str; 14] = [
+    "involvedObject",
+    "reason",
+    "reason",
+    "message",
+    "source",
+    "firstTimestamp",
+    "lastTimestamp",
+    "count",
+    "eventTime",
+    "action",
+    "related",
+    "reportingComponent",
+    "reportingInstance",
+    "type",
+];
+
+/// Events that came again and again came twice at least, and last at some time.
+fn series(event: &Value) -> Vec<FieldError> {
+    let (series, mut faults) = (&event["series"], Faults::default());
+    if series.is_null() {
+        return Vec::new();
+    }
+    if number(series, "/count") < 2 {
+        faults.invalid(Place::Root("series.count"), "", "should be at least 2");
+    }
+    if series["lastObservedTime"].is_null() {
+        faults.required(Place::Root("series.lastObservedTime"), "");
+    }
+    faults.found()
+}
+
+impl Strategy for Newer {
+    fn check(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
+        let core = |object: &Value| {
+            let mut object = object.clone();
+            rename(&mut object, true);
+            object
+        };
+        let new = core(new);
+        errors.extend(common(&new, "reportingController"));
+        if let Some(old) = old {
+            let old = core(old);
+            if new["series"] != old["series"] {
+                errors.extend(series(&new));
+            }
+            errors.extend(immutable(&new, &old, &FIXED).into_iter().map(|mut error| {
+                if error.path == "reportingComponent" {
+                    error.path = "reportingController".into();
+                }
+                error
+            }));
+            return;
+        }
+        errors.extend(series(&new));
+        if at(&new, "/eventTime").is_null() {
+            errors.push(FieldError::required("eventTime", ""));
+        }
+        let type_ = text(&new, "/type");
+        if !["Normal", "Warning"].contains(&type_) {
+            let why = format!("has invalid value: {type_}");
+            errors.push(FieldError::invalid("type", &"".into(), &why));
+        }
+        let is_set = |field: &str| match field {
+            "count" => number(&new, "/count") != 0,
+            "source" => ["/source/component", "/source/host"]
+                .iter()
+                .any(|part| !text(&new, part).is_empty()),
+            _ => !new[field].is_null(),
+        };
+        for field in ["firstTimestamp", "lastTimestamp", "count", "source"] {
+            if is_set(field) {
+                errors.push(FieldError::invalid(field, &"".into(), "needs to be unset"));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn faults(strategy: &dyn Strategy, new: &Value, old: Option<&Value>) -> String {
+        let mut errors = Vec::new();
+        strategy.check(new, old, &mut errors);
+        let texts = errors.iter().map(ToString::to_string);
+        texts.collect::<Vec<_>>().join("; ")
+    }
+
+    #[test]
+    fn an_event_is_where_its_object_is() {
+        let wrong = "involvedObject.namespace: Invalid value";
+        for (namespace, about, time, is_right) in [
+            ("default", "", Value::Null, true),
+            ("kube-system", "", Value::Null, false),
+            ("n", "", Value::Null, false),
+            ("n", "n", Value::Null, true),
+            ("n", "m", Value::Null, false),
+            ("kube-system", "", json!("t"), true),
+            ("n", "", json!("t"), false),
+            ("n", "m", json!("t"), true),
+        ] {
+            let event = json!({
+                "metadata": {"namespace": namespace}, "involvedObject": {"namespace": about}, "eventTime": time,
+                "reportingComponent": "a.b/c", "reportingInstance": "i", "action": "A", "reason": "R",
+            });
+            let found = faults(&Event, &event, None);
+            assert_eq!(found.is_empty(), is_right, "{event}: {found}");
+            assert!(is_right || found.starts_with(wrong), "{found}");
+        }
+    }
+
+    #[test]
+    fn newer_events_are_whole_and_stay() {
+        let event = json!({
+            "metadata": {"namespace": "n"}, "regarding": {"namespace": "n"}, "eventTime": "t", "type": "Normal",
+            "reportingController": "a.b/c", "reportingInstance": "i", "action": "A", "reason": "R",
+        });
+        let with = |field: &str, value: Value| {
+            let mut event = event.clone();
+            event[field] = value;
+            event
+        };
+        let series = "series.count: Invalid value: \"\": should be at least 2; series.lastObservedTime: Required value";
+        let unset = |field: &str| format!("{field}: Invalid value: \"\": needs to be unset");
+        for (new, fault) in [
+            (event.clone(), String::new()),
+            (with("series", json!({"count": 1})), series.into()),
+            (with("deprecatedCount", json!(0)), String::new()),
+            (with("deprecatedCount", json!(1)), unset("count")),
+            (
+                with("deprecatedSource", json!({"component": "c", "host": "h"})),
+                unset("source"),
+            ),
+        ] {
+            assert_eq!(faults(&Newer, &new, None), fault, "{new}");
+        }
+        let known = with("series", json!({"count": 1}));
+        assert_eq!(faults(&Newer, &known, Some(&known)), "");
+        assert_eq!(faults(&Newer, &known, Some(&event)), series);
+        let changed = faults(&Newer, &with("note", json!("x")), Some(&event));
+        assert_eq!(changed, "message: Invalid value: \"x\": field is immutable");
+    }
+}

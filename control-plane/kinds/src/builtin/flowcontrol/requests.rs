@@ -1,0 +1,199 @@
+//! Whose requests a FlowSchema is about, and which.
+
+use evenkeel_shared::validate::names;
+use serde_json::Value;
+
+use crate::{
+    field_errors::{Faults, Place, each},
+    json::{list, word},
+};
+
+const VERBS: [&str; 9] = [
+    "create",
+    "delete",
+    "deletecollection",
+    "get",
+    "list",
+    "patch",
+    "proxy",
+    "update",
+    "watch",
+];
+
+/// Finds what is wrong with one rule.
+pub fn rule(rule: &Value, at: Place<'_>, faults: &mut Faults) {
+    if list(&rule["subjects"]).is_empty() {
+        let why = "subjects must contain at least one value";
+        faults.required(at.field("subjects"), why);
+    }
+    each(&rule["subjects"], at.field("subjects"), |subject, at| {
+        self::subject(subject, at, faults);
+    });
+    let (resources, others) = (&rule["resourceRules"], &rule["nonResourceRules"]);
+    if list(resources).is_empty() && list(others).is_empty() {
+        let why = "at least one of resourceRules and nonResourceRules has to be non-empty";
+        faults.required(at, why);
+    }
+    each(resources, at.field("resourceRules"), |rule, at| {
+        self::resource(rule, at, faults);
+    });
+    each(others, at.field("nonResourceRules"), |rule, at| {
+        verbs(&rule["verbs"], at.field("verbs"), faults);
+        let (paths, at) = (&rule["nonResourceURLs"], at.field("nonResourceURLs"));
+        let why = "nonResourceURLs must contain at least one value";
+        if !is_star(paths, why, "non-resource URLs", at, faults) {
+            each(paths, at, |path, at| self::path(word(path), at, faults));
+        }
+    });
+}
+
+fn subject(subject: &Value, at: Place<'_>, faults: &mut Faults) {
+    let known = [
+        ("Group", "group"),
+        ("ServiceAccount", "serviceAccount"),
+        ("User", "user"),
+    ];
+    let kind = word(&subject["kind"]);
+    if !known.iter().any(|(known, _)| *known == kind) {
+        let known = known.map(|(kind, _)| kind);
+        faults.not_supported(at.field("kind"), kind, &known);
+        return;
+    }
+    for (of, field) in known {
+        let (who, place) = (&subject[field], at.field(field));
+        if of != kind {
+            if !who.is_null() {
+                let why = format!("{field} is forbidden when subject kind is not '{of}'");
+                faults.forbidden(place, &why);
+            }
+            continue;
+        }
+        if who.is_null() {
+            let why = format!("{field} is required when subject kind is '{of}'");
+            faults.required(place, &why);
+            continue;
+        }
+        let name = word(&who["name"]);
+        if name.is_empty() {
+            faults.required(place.field("name"), "");
+        } else if of == "ServiceAccount" && name != "*" {
+            faults.subdomain(place.field("name"), name);
+        }
+        if of != "ServiceAccount" {
+            continue;
+        }
+        match (word(&who["namespace"]), place.field("namespace")) {
+            ("", at) => faults.required(at, "must specify namespace for service account"),
+            (name, at) => faults.dns_label(at, name),
+        }
+    }
+}
+
+/// Whether a list has a star, which stands alone. An empty one is wrong too, and needs no other look.
+fn is_star(values: &Value, why: &str, others: &str, at: Place<'_>, faults: &mut Faults) -> bool {
+    let all = list(values);
+    if all.is_empty() {
+        faults.required(at, why);
+    }
+    let has_star = all.iter().any(|value| value == "*");
+    if has_star && all.len() > 1 {
+        let why = format!("if '*' is present, must not specify other {others}");
+        faults.invalid(at, values.clone(), &why);
+    }
+    has_star || all.is_empty()
+}
+
+fn verbs(verbs: &Value, at: Place<'_>, faults: &mut Faults) {
+    let why = "verbs must contain at least one value";
+    let is_star = is_star(verbs, why, "verbs", at, faults);
+    if !is_star && !list(verbs).iter().all(|verb| VERBS.contains(&word(verb))) {
+        faults.not_supported(at, verbs.clone(), &VERBS);
+    }
+}
+
+fn resource(rule: &Value, at: Place<'_>, faults: &mut Faults) {
+    verbs(&rule["verbs"], at.field("verbs"), faults);
+    for (field, one, others) in [
+        ("apiGroups", "api group", "api groups"),
+        ("resources", "resource", "resources"),
+    ] {
+        let why = format!("resource rules must supply at least one {one}");
+        is_star(&rule[field], &why, others, at.field(field), faults);
+    }
+    let (names, at) = (&rule["namespaces"], at.field("namespaces"));
+    if list(names).is_empty() && rule["clusterScope"] == true {
+        return;
+    }
+    let why = "resource rules that are not cluster scoped must supply at least one namespace";
+    if !is_star(names, why, "namespaces", at, faults) {
+        each(names, at, |name, at| {
+            for why in names::dns_label(word(name)) {
+                let why =
+                    format!("each member of this list must be '*' or a DNS-1123 label; {why}");
+                faults.invalid(at, word(name), &why);
+            }
+        });
+    }
+}
+
+fn path(path: &str, at: Place<'_>, faults: &mut Faults) {
+    let stars = path.matches('*').count();
+    let why = match path {
+        "" => "must not be empty",
+        "/" => return,
+        _ if !path.starts_with('/') => "must start with slash",
+        _ if path.contains(' ') => "must not contain white-space",
+        _ if path.contains("//") => "must not contain double slash",
+        _ if stars > 1 || (stars == 1 && !path.ends_with("/*")) => {
+            "wildcard can only do suffix matching"
+        }
+        _ => return,
+    };
+    faults.invalid(at, path, why);
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn rules_say_who_asks_for_what() {
+        let user = json!([{"kind": "User", "user": {"name": "a"}}]);
+        let all = json!([{"verbs": ["*"], "nonResourceURLs": ["*"]}]);
+        let table = [
+            (json!({"subjects": user, "nonResourceRules": all}), ""),
+            (
+                json!({"subjects": [{"kind": "User"}], "nonResourceRules": all}),
+                "r.subjects[0].user: Required value: user is required when subject kind is 'User'",
+            ),
+            (
+                json!({"subjects": [{"kind": "User", "user": {"name": "a"}, "group": {"name": "b"}}], "nonResourceRules": all}),
+                "r.subjects[0].group: Forbidden: group is forbidden when subject kind is not 'Group'",
+            ),
+            (
+                json!({"subjects": user, "nonResourceRules": [{"verbs": ["get", "*"], "nonResourceURLs": ["/a"]}]}),
+                "r.nonResourceRules[0].verbs: Invalid value: [\"get\",\"*\"]: if '*' is present, must not specify other verbs",
+            ),
+            (
+                json!({"subjects": user, "nonResourceRules": [{"verbs": ["get"], "nonResourceURLs": ["/a*"]}]}),
+                "r.nonResourceRules[0].nonResourceURLs[0]: Invalid value: \"/a*\": wildcard can only do suffix matching",
+            ),
+            (
+                json!({"subjects": user, "resourceRules": [{"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]}]}),
+                "r.resourceRules[0].namespaces: Required value: resource rules that are not cluster scoped must supply at least one namespace",
+            ),
+            (
+                json!({"subjects": user, "resourceRules": [{"verbs": ["get"], "apiGroups": [""], "resources": ["pods"], "clusterScope": true}]}),
+                "",
+            ),
+        ];
+        for (object, fault) in table {
+            let mut faults = Faults::default();
+            rule(&object, Place::Root("r"), &mut faults);
+            let found = faults.found().into_iter().map(|fault| fault.to_string());
+            assert_eq!(found.collect::<String>(), fault, "{object}");
+        }
+    }
+}

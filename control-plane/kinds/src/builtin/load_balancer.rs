@@ -1,0 +1,133 @@
+//! Where a load balancer is reached: a part of the status of Services and Ingresses.
+
+use serde_json::Value;
+
+use super::address::is_address;
+use crate::{
+    field_errors::{Faults, Place, each},
+    json,
+    json::{fill, list, word},
+};
+
+const POINTS: Place<'static> = Place::Root("status.loadBalancer.ingress");
+
+fn points(object: &Value) -> &Value {
+    &object["status"]["loadBalancer"]["ingress"]
+}
+
+/// Fills in what the status of a Service may leave out.
+pub fn complete(service: &mut Value) {
+    let Some(balancer) = service.pointer_mut("/status/loadBalancer") else {
+        return;
+    };
+    for point in json::each(balancer, "ingress") {
+        if !word(&point["ip"]).is_empty() {
+            fill(point, "ipMode", "VIP");
+        }
+    }
+}
+
+/// Finds what is wrong with where a Service is reached: only a balanced one is, and it says how.
+pub fn of_service(new: &Value, old: &Value, faults: &mut Faults) {
+    if new["spec"]["type"] != "LoadBalancer" {
+        if !list(points(new)).is_empty() {
+            let why = "may only be used when `spec.type` is 'LoadBalancer'";
+            faults.forbidden(POINTS, why);
+        }
+        return;
+    }
+    each(points(new), POINTS, |point, at| {
+        let (has_address, mode) = (!word(&point["ip"]).is_empty(), &point["ipMode"]);
+        let at = at.field("ipMode");
+        if mode.is_null() {
+            if has_address {
+                faults.required(at, "must be specified when `ip` is set");
+            }
+        } else if has_address {
+            faults.one_of(at, mode, &["Proxy", "VIP"]);
+        } else {
+            faults.forbidden(at, "may not be specified when `ip` is not set");
+        }
+    });
+    of_ingress(new, old, faults);
+}
+
+/// Finds what is wrong with the addresses and names. Those that were there before may stay.
+pub fn of_ingress(new: &Value, old: &Value, faults: &mut Faults) {
+    let known = list(points(old));
+    each(points(new), POINTS, |point, at| {
+        let (address, name) = (word(&point["ip"]), word(&point["hostname"]));
+        if !address.is_empty() && !known.iter().any(|known| known["ip"] == address) {
+            faults.address(at.field("ip"), address);
+        }
+        if name.is_empty() {
+            return;
+        }
+        let at = at.field("hostname");
+        faults.subdomain(at, name);
+        if is_address(name) {
+            faults.invalid(at, name, "must be a DNS name, not an IP address");
+        }
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn points_are_addresses_or_names() {
+        let table = [
+            (
+                "LoadBalancer",
+                json!([{"ip": "1.2.3.4", "ipMode": "VIP"}]),
+                "",
+            ),
+            (
+                "LoadBalancer",
+                json!([{"ip": "1.2.3.4"}]),
+                "status.loadBalancer.ingress[0].ipMode: Required value: must be specified when `ip` is set",
+            ),
+            (
+                "LoadBalancer",
+                json!([{"hostname": "a.b", "ipMode": "VIP"}]),
+                "status.loadBalancer.ingress[0].ipMode: Forbidden: may not be specified when `ip` is not set",
+            ),
+            (
+                "LoadBalancer",
+                json!([{"hostname": "a.b"}, {"ip": "1.2.3.4", "ipMode": "X"}]),
+                "status.loadBalancer.ingress[1].ipMode: Unsupported value: \"X\": supported values: \"Proxy\", \"VIP\"",
+            ),
+            (
+                "LoadBalancer",
+                json!([{"hostname": "1.2.3.4"}]),
+                "status.loadBalancer.ingress[0].hostname: Invalid value: \"1.2.3.4\": must be a DNS name, not an IP address",
+            ),
+            (
+                "ClusterIP",
+                json!([{}]),
+                "status.loadBalancer.ingress: Forbidden: may only be used when `spec.type` is 'LoadBalancer'",
+            ),
+        ];
+        for (type_, points, fault) in table {
+            let service =
+                json!({"spec": {"type": type_}, "status": {"loadBalancer": {"ingress": points}}});
+            let mut faults = Faults::default();
+            of_service(&service, &Value::Null, &mut faults);
+            let found = faults.found().into_iter().map(|fault| fault.to_string());
+            assert_eq!(found.collect::<String>(), fault, "{service}");
+        }
+    }
+
+    #[test]
+    fn what_was_there_may_stay() {
+        let ingress = json!({"status": {"loadBalancer": {"ingress": [{"ip": "01.2.3.4"}]}}});
+        for (old, count) in [(&ingress, 0), (&Value::Null, 1)] {
+            let mut faults = Faults::default();
+            of_ingress(&ingress, old, &mut faults);
+            assert_eq!(faults.count(), count);
+        }
+    }
+}

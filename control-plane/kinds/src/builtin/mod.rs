@@ -1,0 +1,57 @@
+//! Kubernetes' own kinds, with one module per API group. Defaults, validation and columns follow Kubernetes 1.36.
+
+pub(crate) mod address;
+pub(crate) mod admissionregistration;
+pub(crate) mod apiregistration;
+pub(crate) mod apps;
+pub(crate) mod autoscaling;
+pub(crate) mod batch;
+pub(crate) mod certificates;
+pub(crate) mod conditions;
+pub(crate) mod coordination;
+pub(crate) mod core;
+pub(crate) mod events;
+pub(crate) mod flowcontrol;
+pub(crate) mod load_balancer;
+pub(crate) mod networking;
+pub(crate) mod node;
+pub(crate) mod pod_spec;
+pub(crate) mod policy;
+pub(crate) mod rbac;
+pub(crate) mod resource;
+pub(crate) mod scheduling;
+pub(crate) mod storage;
+pub(crate) mod warnings;
+
+use evenkeel_api::kind::Kind;
+
+use crate::typed;
+
+/// Kubernetes' own kinds, in the order of their groups' priority. Access reviews are not among them.
+pub fn kubernetes() -> Vec<Kind> {
+    [
+        core::kinds(),
+        apiregistration::kinds(),
+        apps::kinds(),
+        events::kinds(),
+        autoscaling::kinds(),
+        batch::kinds(),
+        certificates::kinds(),
+        networking::kinds(),
+        policy::kinds(),
+        rbac::kinds(),
+        storage::kinds(),
+        storage::csi::kinds(),
+        admissionregistration::kinds(),
+        vec![evenkeel_api::crd::kind(None)],
+        scheduling::kinds(),
+        coordination::kinds(),
+        node::kinds(),
+        flowcontrol::kinds(),
+        resource::kinds(),
+    ]
+    .into_iter()
+    .flatten()
+    .map(typed)
+    .collect()
+}

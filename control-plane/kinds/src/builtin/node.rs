@@ -1,0 +1,81 @@
+//! `node.k8s.io/v1`: RuntimeClass, as a template.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use evenkeel_api::kind::{Kind, KindScope, Strategy};
+use evenkeel_shared::field::FieldError;
+use serde_json::Value;
+
+use super::{
+    pod_spec::{resource, scheduling},
+    warnings,
+};
+use crate::{
+    builtin,
+    column::{age, shown},
+    field_errors::{Faults, Place, each},
+    internal,
+    json::{drop_nothing, text, word},
+    validation::immutable,
+};
+
+/// RuntimeClass.
+pub fn kinds() -> Vec<Kind> {
+    vec![Kind {
+        scope: KindScope::Cluster,
+        columns: vec![
+            shown("Handler", "string", "", |object, _| {
+                text(object, "/handler").into()
+            }),
+            age(),
+        ],
+        strategy: Arc::new(RuntimeClass),
+        create_on_update: true,
+        rechecked: true,
+        ..builtin(
+            "node.k8s.io",
+            "v1",
+            "RuntimeClass",
+            "runtimeclasses",
+            "runtimeclass",
+        )
+    }]
+}
+
+struct RuntimeClass;
+
+impl Strategy for RuntimeClass {
+    fn default(&self, object: &mut Value) {
+        drop_nothing(object);
+    }
+
+    fn validate(&self, object: &Value) -> Vec<FieldError> {
+        let mut faults = Faults::default();
+        match text(object, "/handler") {
+            "" => faults.required(Place::Root("handler"), ""),
+            handler => faults.dns_label(Place::Root("handler"), handler),
+        }
+        let overhead = &object["overhead"]["podFixed"];
+        resource::overhead(overhead, Place::Root("overhead"), &mut faults);
+        let (nodes, at) = (&object["scheduling"], Place::Root("scheduling"));
+        faults.labels(at.field("nodeSelector"), &nodes["nodeSelector"]);
+        let (tolerations, at) = (&nodes["tolerations"], at.field("tolerations"));
+        scheduling::tolerations(tolerations, at, &mut faults);
+        let mut seen = BTreeSet::new();
+        each(tolerations, at, |toleration, at| {
+            let key = ["key", "operator", "value", "effect"].map(|part| word(&toleration[part]));
+            if !seen.insert(key) {
+                faults.duplicate_as(at, &internal::shown("core.Toleration", toleration));
+            }
+        });
+        faults.found()
+    }
+
+    fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
+        immutable(new, old, &["handler"])
+    }
+
+    fn warnings(&self, new: &Value, _: Option<&Value>) -> Vec<String> {
+        warnings::runtime_class(new)
+    }
+}

@@ -1,0 +1,156 @@
+//! Files that lie on each other in one volume of a pod.
+
+use std::rc::Rc;
+
+use serde_json::Value;
+
+use crate::json::{list, word};
+
+/// Each file is compared with each other: so many of a volume are looked at, until a pod has so many warnings.
+const MOST_FILES: usize = 1000;
+const MOST_WARNINGS: usize = 100;
+
+/// A file of a volume: its path, and what it comes from where a volume has several sources.
+struct File<'v> {
+    path: &'v str,
+    source: Rc<str>,
+}
+
+impl File<'_> {
+    fn shown(&self) -> String {
+        match &*self.source {
+            "" => format!("{:?}", self.path),
+            source => format!("{:?} ({source})", self.path),
+        }
+    }
+
+    /// Whether both are the same, or one lies in the other.
+    fn meets(&self, other: &Self) -> bool {
+        let within = |inner: &str, outer: &str| {
+            let rest = inner.strip_prefix(outer);
+            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        };
+        !self.path.is_empty()
+            && !other.path.is_empty()
+            && (within(self.path, other.path) || within(other.path, self.path))
+    }
+}
+
+fn one<'v>(object: &'v Value, field: &str, source: impl Into<Rc<str>>) -> File<'v> {
+    File {
+        path: word(&object[field]).trim_end_matches('/'),
+        source: source.into(),
+    }
+}
+
+fn files<'v>(items: &'v Value, source: &str) -> Vec<File<'v>> {
+    let source = Rc::<str>::from(source);
+    let items = list(items).iter().take(MOST_FILES);
+    items
+        .map(|item| one(item, "path", Rc::clone(&source)))
+        .collect()
+}
+
+/// Warnings about the files of one volume.
+pub fn overlaps(volume: &Value, texts: &mut Vec<String>) {
+    let name = word(&volume["name"]);
+    let (map, secret) = (&volume["configMap"], &volume["secret"]);
+    let mut all = Vec::new();
+    for source in list(&volume["projected"]["sources"]) {
+        if source.as_object().is_none_or(serde_json::Map::is_empty) {
+            texts.push(format!(
+                "volume {name:?} (Projected) has no sources provided"
+            ));
+        }
+        all.extend(projected(source));
+    }
+    let groups = [
+        (
+            format!("ConfigMap {:?}", word(&map["name"])),
+            files(&map["items"], ""),
+        ),
+        (
+            format!("Secret {:?}", word(&secret["secretName"])),
+            files(&secret["items"], ""),
+        ),
+        (
+            "DownwardAPI".to_owned(),
+            files(&volume["downwardAPI"]["items"], ""),
+        ),
+        ("Projected".to_owned(), all),
+    ];
+    for (source, files) in groups {
+        for (place, file) in files.iter().enumerate().take(MOST_FILES) {
+            let room = MOST_WARNINGS.saturating_sub(texts.len());
+            for other in files[..place]
+                .iter()
+                .filter(|other| file.meets(other))
+                .take(room)
+            {
+                texts.push(format!(
+                    "volume {name:?} ({source}): overlapping paths: {} with {}",
+                    file.shown(),
+                    other.shown()
+                ));
+            }
+        }
+    }
+}
+
+/// The files of one source of a projected volume.
+fn projected(source: &Value) -> Vec<File<'_>> {
+    let named = |what: &str, name: &Value| format!("{what} {:?}", word(name));
+    let (map, secret) = (&source["configMap"], &source["secret"]);
+    let (downward, token) = (&source["downwardAPI"], &source["serviceAccountToken"]);
+    let (bundle, certificate) = (&source["clusterTrustBundle"], &source["podCertificate"]);
+    if !map["items"].is_null() {
+        files(&map["items"], &named("ConfigMap", &map["name"]))
+    } else if !secret["items"].is_null() {
+        files(&secret["items"], &named("Secret", &secret["name"]))
+    } else if !downward["items"].is_null() {
+        files(&downward["items"], "DownwardAPI")
+    } else if !token.is_null() {
+        vec![one(token, "path", "ServiceAccountToken".to_owned())]
+    } else if !bundle.is_null() {
+        let field = ["name", "signerName"]
+            .into_iter()
+            .find(|field| !bundle[*field].is_null());
+        let name = &bundle[field.unwrap_or("name")];
+        vec![one(bundle, "path", named("ClusterTrustBundle", name))]
+    } else {
+        [
+            ("certificateChainPath", "chain"),
+            ("keyPath", "key"),
+            ("credentialBundlePath", "credential bundle"),
+        ]
+        .into_iter()
+        .filter(|(field, _)| !certificate[*field].is_null())
+        .map(|(field, what)| one(certificate, field, format!("PodCertificate {what}")))
+        .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn files_that_lie_on_each_other_are_told() {
+        let volume = json!({"name": "v", "projected": {"sources": [
+            {"configMap": {"name": "c", "items": [{"path": "a"}, {"path": "ab"}]}},
+            {"serviceAccountToken": {"path": "a/b"}},
+            {},
+        ]}});
+        let mut texts = Vec::new();
+        overlaps(&volume, &mut texts);
+        assert_eq!(
+            texts,
+            [
+                "volume \"v\" (Projected) has no sources provided",
+                "volume \"v\" (Projected): overlapping paths: \"a/b\" (ServiceAccountToken) with \"a\" (ConfigMap \"c\")",
+            ]
+        );
+    }
+}

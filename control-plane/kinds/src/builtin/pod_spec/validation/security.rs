@@ -1,0 +1,277 @@
+//! Who containers run as, and what they may do.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::{mount::descending, windows};
+use crate::{
+    field_errors::{Faults, Place, each},
+    internal,
+    json::{list, word},
+};
+
+/// The greatest number of a user or a group.
+const LAST_ID: i64 = i32::MAX as i64;
+
+fn ids(context: &Value, at: Place<'_>, fields: &[&str], faults: &mut Faults) {
+    for field in fields {
+        faults.within(at.field(field), &context[*field], 0, LAST_ID);
+    }
+}
+
+/// The security context of a container. `spec`: that of its pod.
+pub fn of_container(spec: &Value, context: &Value, at: Place<'_>, faults: &mut Faults) {
+    if context.is_null() {
+        return;
+    }
+    ids(context, at, &["runAsUser", "runAsGroup"], faults);
+    let proc_mount = &context["procMount"];
+    let known = ["Default", "Unmasked"];
+    faults.one_of(at.field("procMount"), proc_mount, &known);
+    if proc_mount == "Unmasked" && spec["hostUsers"] != false {
+        let why = "`hostUsers` must be false to use `Unmasked`";
+        faults.invalid(at.field("procMount"), "Unmasked", why);
+    }
+    profiles(context, at, faults);
+    windows::options(
+        &context["windowsOptions"],
+        at.field("windowsOptions"),
+        faults,
+    );
+    if context["allowPrivilegeEscalation"] == false {
+        let shown = || internal::shown("core.SecurityContext", context);
+        if context["privileged"] == true {
+            let why = "cannot set `allowPrivilegeEscalation` to false and `privileged` to true";
+            faults.invalid_as(at, &shown(), why);
+        }
+        for _ in list(&context["capabilities"]["add"])
+            .iter()
+            .filter(|name| **name == "CAP_SYS_ADMIN")
+        {
+            let why = "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN";
+            faults.invalid_as(at, &shown(), why);
+        }
+    }
+}
+
+/// The security context of a pod. `at`: its spec.
+pub fn of_pod(spec: &Value, at: Place<'_>, faults: &mut Faults) {
+    host_users(spec, at, faults);
+    operating_system(spec, at, faults);
+    windows::host_process(spec, at, faults);
+    let (context, at) = (&spec["securityContext"], at.field("securityContext"));
+    if context.is_null() {
+        return;
+    }
+    ids(context, at, &["fsGroup", "runAsUser", "runAsGroup"], faults);
+    let groups = at.field("supplementalGroups");
+    each(&context["supplementalGroups"], groups, |group, at| {
+        faults.within(at, group, 0, LAST_ID);
+    });
+    if spec["shareProcessNamespace"] == true && spec["hostPID"] == true {
+        let why = "ShareProcessNamespace and HostPID cannot both be enabled";
+        faults.invalid(at.field("shareProcessNamespace"), true, why);
+    }
+    sysctls(spec, &context["sysctls"], at.field("sysctls"), faults);
+    for (field, known) in [
+        ("fsGroupChangePolicy", &["Always", "OnRootMismatch"][..]),
+        ("supplementalGroupsPolicy", &["Merge", "Strict"]),
+        ("seLinuxChangePolicy", &["Recursive"]),
+    ] {
+        faults.one_of(at.field(field), &context[field], known);
+    }
+    profiles(context, at, faults);
+    windows::options(
+        &context["windowsOptions"],
+        at.field("windowsOptions"),
+        faults,
+    );
+}
+
+fn profiles(context: &Value, at: Place<'_>, faults: &mut Faults) {
+    const TYPES: [&str; 3] = ["Localhost", "RuntimeDefault", "Unconfined"];
+    for (field, what) in [
+        ("seccompProfile", "seccomp"),
+        ("appArmorProfile", "AppArmor"),
+    ] {
+        let (profile, at) = (&context[field], at.field(field));
+        if profile.is_null() {
+            continue;
+        }
+        let type_ = word(&profile["type"]);
+        if type_.is_empty() {
+            let why = format!("type is required when {field} is set");
+            faults.required(at.field("type"), &why);
+        } else {
+            faults.one_of(at.field("type"), &profile["type"], &TYPES);
+        }
+        let (local, at) = (&profile["localhostProfile"], at.field("localhostProfile"));
+        match (type_, local.as_str()) {
+            ("Localhost", Some(path)) if field == "seccompProfile" => {
+                descending(path, at, faults);
+            }
+            ("Localhost", Some(name)) if name.trim() != name => {
+                faults.invalid(at, name, "must not be padded with whitespace");
+            }
+            ("Localhost", None | Some("")) => {
+                let why = format!("must be set when {what} type is Localhost");
+                faults.required(at, &why);
+            }
+            ("Localhost", Some(_)) | (_, None) => {}
+            (_, Some(name)) => {
+                let why = format!("can only be set when {what} type is Localhost");
+                if field == "seccompProfile" {
+                    faults.invalid_as(at, &internal::shown("core.SeccompProfile", profile), &why);
+                } else if TYPES.contains(&type_) {
+                    faults.invalid(at, name, &why);
+                }
+            }
+        }
+    }
+}
+
+/// Parameters of the kernel.
+fn sysctls(spec: &Value, sysctls: &Value, at: Place<'_>, faults: &mut Faults) {
+    let mut names = BTreeSet::new();
+    each(sysctls, at, |sysctl, at| {
+        let (name, at) = (word(&sysctl["name"]), at.field("name"));
+        if name.is_empty() {
+            faults.required(at, "");
+        } else if !is_sysctl(name) {
+            let why = "must have at most 253 characters and match regex ^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?$";
+            faults.invalid(at, name, why);
+        } else if !names.insert(name) {
+            faults.duplicate(at, name);
+        }
+        let dotted = name.replace('/', ".");
+        let of_network = dotted.starts_with("net.");
+        let of_ipc = dotted.starts_with("fs.mqueue.")
+            || dotted.starts_with("kernel.shm")
+            || dotted.starts_with("kernel.msg")
+            || dotted == "kernel.sem";
+        for (is_shared, what) in [
+            (of_network && spec["hostNetwork"] == true, "hostNetwork"),
+            (of_ipc && spec["hostIPC"] == true, "hostIPC"),
+        ] {
+            if is_shared {
+                let why = format!("may not be specified when '{what}' is true");
+                faults.invalid(at, name, &why);
+            }
+        }
+    });
+}
+
+fn is_sysctl(name: &str) -> bool {
+    let ends = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+    name.len() <= 253
+        && name.split(['.', '/']).all(|part| {
+            part.bytes()
+                .all(|byte| ends(byte) || matches!(byte, b'-' | b'_'))
+                && part.bytes().next().is_some_and(ends)
+                && part.bytes().last().is_some_and(ends)
+        })
+}
+
+/// A pod with users of its own shares nothing else of the host.
+fn host_users(spec: &Value, at: Place<'_>, faults: &mut Faults) {
+    if spec["hostUsers"] != false {
+        return;
+    }
+    for (field, shown) in [
+        ("hostNetwork", "hostNetwork"),
+        ("hostPID", "HostPID"),
+        ("hostIPC", "HostIPC"),
+    ] {
+        if spec[field] == true {
+            faults.forbidden(at.field(shown), "when `hostUsers` is false");
+        }
+    }
+    every_container(spec, at, |container, at| {
+        if !list(&container["volumeDevices"]).is_empty() {
+            faults.forbidden(at.field("volumeDevices"), "when `hostUsers` is false");
+        }
+    });
+}
+
+/// Calls `check` with each container of all three kinds. `at`: the pod's spec.
+pub fn every_container<'v>(
+    spec: &'v Value,
+    at: Place<'_>,
+    mut check: impl FnMut(&'v Value, Place<'_>),
+) {
+    for field in ["initContainers", "containers", "ephemeralContainers"] {
+        each(&spec[field], at.field(field), &mut check);
+    }
+}
+
+/// A pod for one system has nothing that only the other knows.
+fn operating_system(spec: &Value, at: Place<'_>, faults: &mut Faults) {
+    const OF_POD: [&str; 4] = ["hostUsers", "hostPID", "hostIPC", "shareProcessNamespace"];
+    // There, an absent one is false.
+    const SWITCHES: [&str; 2] = ["hostPID", "hostIPC"];
+    const OF_CONTEXT: [&str; 11] = [
+        "appArmorProfile",
+        "seLinuxOptions",
+        "seccompProfile",
+        "fsGroup",
+        "fsGroupChangePolicy",
+        "sysctls",
+        "runAsUser",
+        "runAsGroup",
+        "supplementalGroups",
+        "supplementalGroupsPolicy",
+        "seLinuxChangePolicy",
+    ];
+    const OF_CONTAINER: [&str; 10] = [
+        "appArmorProfile",
+        "seLinuxOptions",
+        "seccompProfile",
+        "capabilities",
+        "readOnlyRootFilesystem",
+        "privileged",
+        "allowPrivilegeEscalation",
+        "procMount",
+        "runAsUser",
+        "runAsGroup",
+    ];
+    let system = &spec["os"];
+    if system.is_null() {
+        return;
+    }
+    let mut none_of = |holder: &Value, at: Place<'_>, fields: &[&str], why: &str| {
+        for field in fields {
+            let is_off = holder[*field] == false && SWITCHES.contains(field);
+            if !holder[*field].is_null() && !is_off {
+                faults.forbidden(at.field(field), why);
+            }
+        }
+    };
+    let context = &spec["securityContext"];
+    match word(&system["name"]) {
+        "" => faults.required(at.field("os.name"), ""),
+        "linux" => {
+            let why = "windows options cannot be set for a linux pod";
+            none_of(
+                context,
+                at.field("securityContext"),
+                &["windowsOptions"],
+                why,
+            );
+            every_container(spec, at, |container, at| {
+                let at = at.field("securityContext");
+                none_of(&container["securityContext"], at, &["windowsOptions"], why);
+            });
+        }
+        "windows" => {
+            let why = "cannot be set for a windows pod";
+            none_of(spec, at, &OF_POD, why);
+            none_of(context, at.field("securityContext"), &OF_CONTEXT, why);
+            every_container(spec, at, |container, at| {
+                let at = at.field("securityContext");
+                none_of(&container["securityContext"], at, &OF_CONTAINER, why);
+            });
+        }
+        other => faults.not_supported(at.field("os"), other, &["linux", "windows"]),
+    }
+}

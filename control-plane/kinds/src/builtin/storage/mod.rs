@@ -1,0 +1,164 @@
+//! `storage.k8s.io/v1`: StorageClass, as a template.
+
+pub(crate) mod csi;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use evenkeel_api::kind::{Kind, KindScope, Strategy};
+use evenkeel_shared::{field::FieldError, validate::names};
+use serde_json::Value;
+
+use super::warnings;
+use crate::{
+    builtin,
+    column::{age, shown},
+    field_errors::{Faults, Place, each},
+    json::{at, drop_nothing, fill, list, pairs, text, word},
+    print,
+    validation::immutable,
+};
+
+/// StorageClass.
+pub fn kinds() -> Vec<Kind> {
+    vec![Kind {
+        short_names: &["sc"],
+        scope: KindScope::Cluster,
+        columns: vec![
+            shown(
+                "Provisioner",
+                "string",
+                "provisioner indicates the type of the provisioner.",
+                |object, _| text(object, "/provisioner").into(),
+            ),
+            shown(
+                "ReclaimPolicy",
+                "string",
+                "reclaimPolicy controls the reclaimPolicy for dynamically provisioned PersistentVolumes of this storage class. Defaults to Delete.",
+                |object, _| print::scalar(object, "/reclaimPolicy", "Delete").into(),
+            ),
+            shown(
+                "VolumeBindingMode",
+                "string",
+                "volumeBindingMode indicates how PersistentVolumeClaims should be provisioned and bound.  When unset, VolumeBindingImmediate is used. This field is only honored by servers that enable the VolumeScheduling feature.",
+                |object, _| print::scalar(object, "/volumeBindingMode", "<unset>").into(),
+            ),
+            shown(
+                "AllowVolumeExpansion",
+                "string",
+                "allowVolumeExpansion shows whether the storage class allow volume expand.",
+                |object, _| (at(object, "/allowVolumeExpansion") == true).into(),
+            ),
+            age(),
+        ],
+        strategy: Arc::new(StorageClass),
+        delete_answers_object: true,
+        unconditional_update: true,
+        rechecked: true,
+        ..builtin(
+            "storage.k8s.io",
+            "v1",
+            "StorageClass",
+            "storageclasses",
+            "storageclass",
+        )
+    }]
+}
+
+struct StorageClass;
+
+/// Where volumes may be. Each part of the cluster is told once, and by something: one that is told by nothing is taken for
+/// all the places that the reference server has made ready.
+fn topologies(topologies: &Value, faults: &mut Faults) {
+    let mut seen = vec![BTreeMap::new(); list(topologies).len()];
+    each(topologies, Place::Root("allowedTopologies"), |term, at| {
+        let (parts, place) = (
+            &term["matchLabelExpressions"],
+            at.field("matchLabelExpressions"),
+        );
+        let mut keys = BTreeMap::new();
+        each(parts, place, |part, at| {
+            let (key, place) = (word(&part["key"]), at.field("values"));
+            if list(&part["values"]).is_empty() {
+                faults.required(place, "");
+            }
+            let mut values = BTreeSet::new();
+            each(&part["values"], place, |value, at| {
+                if !values.insert(word(value)) {
+                    faults.duplicate(at, value.clone());
+                }
+            });
+            faults.qualified_name(at.field("key"), key);
+            if keys.insert(key, values).is_some() {
+                faults.duplicate(at.field("key"), key);
+            }
+        });
+        for _ in seen.iter().filter(|known| **known == keys) {
+            faults.duplicate(place, "");
+        }
+        seen.push(keys);
+    });
+}
+
+impl Strategy for StorageClass {
+    fn default(&self, object: &mut Value) {
+        drop_nothing(object);
+        fill(object, "reclaimPolicy", "Delete");
+        fill(object, "volumeBindingMode", "Immediate");
+    }
+
+    fn validate(&self, object: &Value) -> Vec<FieldError> {
+        const MOST_PARAMETERS: usize = 512;
+        const MOST_BYTES: usize = 256 << 10;
+        let mut faults = Faults::default();
+        match word(&object["provisioner"]) {
+            "" => faults.required(Place::Root("provisioner"), ""),
+            name => {
+                let wrong = names::qualified_name(&name.to_lowercase());
+                faults.spelling(Place::Root("provisioner"), &name.to_lowercase(), wrong);
+            }
+        }
+        let (parameters, at) = (pairs(object, "/parameters"), Place::Root("parameters"));
+        let size = parameters
+            .iter()
+            .map(|(key, value)| key.len() + value.len());
+        if parameters.len() > MOST_PARAMETERS {
+            faults.too_long(at, MOST_PARAMETERS);
+        } else if size.sum::<usize>() > MOST_BYTES {
+            faults.too_long(at, MOST_BYTES);
+        }
+        if parameters.iter().any(|(key, _)| key.is_empty()) {
+            faults.invalid(at, "", "field can not be empty.");
+        }
+        let policies = ["Delete", "Retain"];
+        faults.one_of(
+            Place::Root("reclaimPolicy"),
+            &object["reclaimPolicy"],
+            &policies,
+        );
+        let modes = ["Immediate", "WaitForFirstConsumer"];
+        let mode = &object["volumeBindingMode"];
+        faults.one_of(Place::Root("volumeBindingMode"), mode, &modes);
+        topologies(&object["allowedTopologies"], &mut faults);
+        faults.found()
+    }
+
+    fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
+        immutable(
+            new,
+            old,
+            &[
+                "provisioner",
+                "parameters",
+                "reclaimPolicy",
+                "volumeBindingMode",
+            ],
+        )
+    }
+
+    fn warnings(&self, new: &Value, _: Option<&Value>) -> Vec<String> {
+        warnings::storage_class(new)
+    }
+}

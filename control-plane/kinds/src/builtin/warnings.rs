@@ -1,0 +1,260 @@
+//! What the reference server warns of in objects other than pods and their templates: fields and labels that others have
+//! taken the place of, and odd spellings.
+
+use serde_json::Value;
+
+use super::{
+    address::{unusual, unusual_range},
+    pod_spec::{fraction, replaced},
+};
+use crate::{
+    field_errors::{Place, each},
+    json::{at, list, text, word},
+};
+
+const CLASS: &str = "volume.beta.kubernetes.io/storage-class";
+const CLASS_FIELD: &str = "deprecated since v1.8; use \"storageClassName\" attribute instead";
+
+fn annotation<'a>(object: &'a Value, key: &str) -> &'a Value {
+    &object["metadata"]["annotations"][key]
+}
+
+fn annotations(key: &str) -> String {
+    format!("metadata.annotations[{key}]")
+}
+
+/// An Ingress. Only new ones are told.
+pub fn ingress(new: &Value, old: Option<&Value>) -> Vec<String> {
+    const KEY: &str = "kubernetes.io/ingress.class";
+    let is_old = !annotation(new, KEY).is_null() && new["spec"]["ingressClassName"].is_null();
+    let text =
+        format!("annotation {KEY:?} is deprecated, please use 'spec.ingressClassName' instead");
+    Vec::from_iter((is_old && old.is_none()).then_some(text))
+}
+
+/// A NetworkPolicy.
+pub fn network_policy(policy: &Value) -> Vec<String> {
+    let (spec, at, mut texts) = (&policy["spec"], Place::Root("spec"), Vec::new());
+    for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
+        each(&spec[direction], at.field(direction), |rule, at| {
+            each(&rule[peers], at.field(peers), |peer, at| {
+                let (block, at) = (&peer["ipBlock"], at.field("ipBlock"));
+                texts.extend(unusual_range(at.field("cidr"), word(&block["cidr"])));
+                each(&block["except"], at.field("except"), |range, at| {
+                    texts.extend(unusual_range(at, word(range)));
+                });
+            });
+        });
+    }
+    texts
+}
+
+/// A Node.
+pub fn node(node: &Value) -> Vec<String> {
+    let (spec, mut texts) = (&node["spec"], Vec::new());
+    if !spec["configSource"].is_null() {
+        texts.push("spec.configSource: the feature is removed".to_owned());
+    }
+    if !word(&spec["externalID"]).is_empty() {
+        let why = "this field is deprecated, and is unused by Kubernetes";
+        texts.push(format!("spec.externalID: {why}"));
+    }
+    each(
+        &spec["podCIDRs"],
+        Place::Root("spec.podCIDRs"),
+        |range, at| {
+            texts.extend(unusual_range(at, word(range)));
+        },
+    );
+    texts
+}
+
+/// Endpoints. Their own controller spells well.
+pub fn endpoints(endpoints: &Value) -> Vec<String> {
+    let mut texts = Vec::new();
+    if endpoints["metadata"]["labels"]["endpoints.kubernetes.io/managed-by"]
+        == "endpoint-controller"
+    {
+        return texts;
+    }
+    each(
+        &endpoints["subsets"],
+        Place::Root("subsets"),
+        |subset, at| {
+            for field in ["addresses", "notReadyAddresses"] {
+                each(&subset[field], at.field(field), |address, at| {
+                    texts.extend(unusual(at.field("ip"), word(&address["ip"])));
+                });
+            }
+        },
+    );
+    texts
+}
+
+/// An EndpointSlice.
+pub fn slice(new: &Value, old: Option<&Value>) -> Vec<String> {
+    let mut texts = Vec::new();
+    let are_names = new["addressType"] == "FQDN";
+    if are_names && old.is_none() {
+        texts.push("spec.addressType: FQDN endpoints are deprecated".to_owned());
+    }
+    let manager = &new["metadata"]["labels"]["endpointslice.kubernetes.io/managed-by"];
+    let known = [
+        "endpointslice-controller.k8s.io",
+        "endpointslicemirroring-controller.k8s.io",
+    ];
+    if known.contains(&word(manager)) {
+        return texts;
+    }
+    each(
+        &new["endpoints"],
+        Place::Root("endpoints"),
+        |endpoint, at| {
+            each(
+                &endpoint["addresses"],
+                at.field("addresses"),
+                |address, at| {
+                    texts.extend(unusual(at, word(address)));
+                },
+            );
+        },
+    );
+    texts
+}
+
+/// A ServiceAccount that newly has an annotation.
+pub fn service_account(new: &Value, old: Option<&Value>) -> Vec<String> {
+    const KEY: &str = "kubernetes.io/enforce-mountable-secrets";
+    let is_new = old.is_none_or(|old| annotation(old, KEY).is_null());
+    let text = format!(
+        "{}: deprecated in v1.32+; prefer separate namespaces to isolate access to mounted secrets",
+        annotations(KEY)
+    );
+    Vec::from_iter((is_new && !annotation(new, KEY).is_null()).then_some(text))
+}
+
+/// A PersistentVolume.
+pub fn volume(volume: &Value) -> Vec<String> {
+    const OPTIONS: &str = "volume.beta.kubernetes.io/mount-options";
+    const PLUGINS: [(&str, &str, &str); 6] = [
+        ("cephfs", "cephfs", "v1.28, non-functional in v1.31+"),
+        (
+            "photonPersistentDisk",
+            "photonPersistentDisk",
+            "v1.11, non-functional in v1.16+",
+        ),
+        ("scaleIO", "scaleIO", "v1.16, non-functional in v1.22+"),
+        ("storageos", "storageOS", "v1.22, non-functional in v1.25+"),
+        ("glusterfs", "glusterfs", "v1.25, non-functional in v1.26+"),
+        ("rbd", "rbd", "v1.28, non-functional in v1.31+"),
+    ];
+    let (spec, mut texts) = (&volume["spec"], Vec::new());
+    let options = "deprecated since v1.31; use \"mountOptions\" attribute instead";
+    for (key, why) in [(CLASS, CLASS_FIELD), (OPTIONS, options)] {
+        if !annotation(volume, key).is_null() {
+            texts.push(format!("{}: {why}", annotations(key)));
+        }
+    }
+    if spec["persistentVolumeReclaimPolicy"] == "Recycle" {
+        texts.push("spec.persistentVolumeReclaimPolicy: The Recycle reclaim policy is deprecated. Instead, the recommended approach is to use dynamic provisioning.".to_owned());
+    }
+    let terms = at(spec, "/nodeAffinity/required/nodeSelectorTerms");
+    let place = Place::Root("spec.nodeAffinity.required.nodeSelectorTerms");
+    each(terms, place, |term, at| selector(term, at, &mut texts));
+    for (field, shown, since) in PLUGINS {
+        if !spec[field].is_null() {
+            texts.push(format!("spec.{shown}: deprecated in {since}"));
+        }
+    }
+    texts
+}
+
+/// Expressions that name nodes by old labels.
+fn selector(selector: &Value, at: Place<'_>, texts: &mut Vec<String>) {
+    let (parts, place) = (&selector["matchExpressions"], at.field("matchExpressions"));
+    each(parts, place, |part, at| {
+        let key = word(&part["key"]);
+        if let Some(why) = replaced(key) {
+            texts.push(format!("{}: {key} is {why}", at.field("key")));
+        }
+    });
+}
+
+/// A PersistentVolumeClaim.
+pub fn claim(claim: &Value) -> Vec<String> {
+    let is_old = !annotation(claim, CLASS).is_null();
+    let class = is_old.then(|| format!("{}: {CLASS_FIELD}", annotations(CLASS)));
+    let amounts = claimed(&claim["spec"], Place::Root("spec"));
+    class.into_iter().chain(amounts).collect()
+}
+
+/// The spec of a claim: bytes are whole.
+pub fn claimed(spec: &Value, at: Place<'_>) -> Vec<String> {
+    let mut texts = Vec::new();
+    let at = at.field("resources");
+    for field in ["requests", "limits"] {
+        let at = at.field(field);
+        let amount = &spec["resources"][field]["storage"];
+        texts.extend(fraction(amount, at.key("storage")));
+    }
+    texts
+}
+
+/// A StorageClass.
+pub fn storage_class(class: &Value) -> Vec<String> {
+    let mut texts = Vec::new();
+    let place = Place::Root("allowedTopologies");
+    each(&class["allowedTopologies"], place, |topology, at| {
+        let place = at.field("matchLabelExpressions");
+        each(&topology["matchLabelExpressions"], place, |part, at| {
+            if let Some(why) = replaced(word(&part["key"])) {
+                texts.push(format!("{}: {why}", at.field("key")));
+            }
+        });
+    });
+    texts
+}
+
+/// A CSIStorageCapacity.
+pub fn capacity(capacity: &Value) -> Vec<String> {
+    let (nodes, mut texts) = (&capacity["nodeTopology"], Vec::new());
+    selector(nodes, Place::Root("nodeTopology"), &mut texts);
+    let labels = nodes["matchLabels"].as_object().into_iter();
+    for key in labels.flat_map(serde_json::Map::keys) {
+        if let Some(why) = replaced(key) {
+            texts.push(format!("nodeTopology.matchLabels.{key}: {why}"));
+        }
+    }
+    texts
+}
+
+/// A RuntimeClass.
+pub fn runtime_class(class: &Value) -> Vec<String> {
+    let labels = at(class, "/scheduling/nodeSelector").as_object();
+    let labels = labels.into_iter().flat_map(serde_json::Map::keys);
+    let old = labels.filter_map(|key| replaced(key));
+    old.map(|why| format!("scheduling.nodeSelector: {why}"))
+        .collect()
+}
+
+/// Webhooks and admission policies.
+pub fn admission(object: &Value) -> Vec<String> {
+    const STATIC: &str = ".static.k8s.io";
+    let is_static = text(object, "/metadata/name").ends_with(STATIC);
+    let text = format!(
+        "metadata.name: names ending with {STATIC:?} are reserved for static manifest-based configurations and cannot be managed via the API"
+    );
+    Vec::from_iter(is_static.then_some(text))
+}
+
+/// A Service: its addresses, in the order in which they are spoken of.
+pub fn addresses(spec: &Value, field: &str) -> Vec<String> {
+    let at = Place::Root("spec");
+    let place = at.field(field);
+    let all = list(&spec[field]).iter().enumerate();
+    all.filter_map(|(index, address)| match field {
+        "loadBalancerSourceRanges" => unusual_range(place.index(index), word(address)),
+        _ => unusual(place.index(index), word(address)),
+    })
+    .collect()
+}

@@ -1,0 +1,114 @@
+//! `placement.evenkeel.io/v1alpha1`: why workloads are where they are. Read-only.
+
+use std::sync::Arc;
+
+use evenkeel_api::{
+    kind::{Cell, Column, Derivation, Kind, KindScope, Storage},
+    openapi::Packed,
+};
+use evenkeel_shared::{
+    explanation::{ClusterPlacementExplanation, PlacementExplanation},
+    openapi::Shape,
+};
+use serde_json::Value;
+
+use crate::{
+    column::{CREATED, custom, shown, wide},
+    json::{items, text},
+};
+
+/// The kinds of explanations, for bindings in namespaces and for those in none.
+pub fn kinds(namespaced: Arc<dyn Derivation>, wide: Arc<dyn Derivation>) -> [Kind; 2] {
+    let kind = |kind, plural, singular, made, shape: &Value| Kind {
+        storage: Storage::Derived(made),
+        columns: columns(),
+        openapi: Some(Packed::of_value(shape)),
+        ..Kind::new("placement.evenkeel.io", "v1alpha1", kind, plural, singular)
+    };
+    [
+        Kind {
+            short_names: &["pe"],
+            ..kind(
+                PlacementExplanation::KIND,
+                "placementexplanations",
+                "placementexplanation",
+                namespaced,
+                &PlacementExplanation::shape(),
+            )
+        },
+        Kind {
+            scope: KindScope::Cluster,
+            short_names: &["cpe"],
+            ..kind(
+                ClusterPlacementExplanation::KIND,
+                "clusterplacementexplanations",
+                "clusterplacementexplanation",
+                wide,
+                &ClusterPlacementExplanation::shape(),
+            )
+        },
+    ]
+}
+
+fn columns() -> Vec<Column> {
+    vec![
+        shown(
+            "Scheduled",
+            "string",
+            "Whether it is placed as its policy asks.",
+            |object, _| match &object["status"]["scheduled"] {
+                Value::Bool(true) => "True".into(),
+                _ => "False".into(),
+            },
+        ),
+        shown(
+            "Clusters",
+            "string",
+            "How many clusters it goes to, of how many there are.",
+            |object, _| {
+                let chosen = items(object, "/status/clusters").iter();
+                let chosen = chosen
+                    .filter(|one| text(one, "/reason") == "chosen")
+                    .count();
+                format!("{chosen}/{}", object["status"]["fleet"]).into()
+            },
+        ),
+        shown(
+            "Replicas",
+            "string",
+            "How many replicas run, of how many there are to be in all clusters.",
+            |object, _| {
+                let clusters = items(object, "/status/clusters").iter();
+                let sum = |field: &str| -> i64 {
+                    clusters.clone().filter_map(|one| one[field].as_i64()).sum()
+                };
+                format!("{}/{}", sum("running"), sum("replicas")).into()
+            },
+        ),
+        shown(
+            "Skew",
+            "string",
+            "The largest actual skew of a topology spread constraint, and what it may be.",
+            |object, _| {
+                let constraints = items(object, "/status/constraints").iter();
+                let excess = |one: &&Value| {
+                    one["actual"]["skew"].as_i64().unwrap_or(0)
+                        - one["maxSkew"].as_i64().unwrap_or(0)
+                };
+                constraints.max_by_key(excess).map_or(Value::Null, |one| {
+                    format!("{}/{}", one["actual"]["skew"], one["maxSkew"]).into()
+                })
+            },
+        ),
+        shown("Reason", "string", "Why, in one word.", |object, _| {
+            text(object, "/status/reason").into()
+        }),
+        wide(
+            "Summary",
+            "string",
+            "Where it is, and why not elsewhere.",
+            |object, _| text(object, "/status/summary").into(),
+        ),
+        custom("Age", "date", 0, CREATED, Cell::Age),
+    ]
+}

@@ -1,0 +1,163 @@
+//! `hosted.evenkeel.io/v1alpha1` HostedCluster.
+
+mod validation;
+
+use std::sync::Arc;
+
+use evenkeel_api::{
+    kind::{Cell, Column, Kind, KindScope, Strategy},
+    openapi::Packed,
+    schema::TypeRef,
+};
+use evenkeel_shared::{
+    decode,
+    field::FieldError,
+    hosted::{GROUP, HostedCluster, HostedClusterSpec, HostedClusterStatus, Provider, VERSION},
+    openapi::Shape,
+};
+use jiff::Timestamp;
+use serde_json::Value;
+
+use super::mistyped;
+use crate::{
+    column::custom,
+    json::{at, condition, items, text},
+    print, status,
+};
+
+/// Hosted clusters.
+pub fn kinds() -> Vec<Kind> {
+    let shape = HostedCluster::shape();
+    let kind = Kind {
+        schema: Some(TypeRef::structural(&shape)),
+        openapi: Some(Packed::of_value(&shape)),
+        scope: KindScope::Cluster,
+        short_names: &["hc"],
+        columns: columns(),
+        subresources: vec![status()],
+        strategy: Arc::new(HostedClusters),
+        ..Kind::new(
+            GROUP,
+            VERSION,
+            HostedCluster::KIND,
+            "hostedclusters",
+            "hostedcluster",
+        )
+    };
+    vec![kind]
+}
+
+fn config(object: &Value) -> Option<(Provider, &Value)> {
+    Provider::of(at(object, "/spec"))
+}
+
+fn columns() -> Vec<Column> {
+    let column = |name, description, print: fn(&Value, Timestamp) -> Value| {
+        custom(name, "string", 0, description, Cell::Computed(print))
+    };
+    vec![
+        column("Provider", "The cloud.", |object, _| {
+            config(object)
+                .map_or(print::NONE, |(provider, _)| provider.name())
+                .into()
+        }),
+        column("Location", "The region, zone or location.", |object, _| {
+            let location = config(object).map(|(provider, config)| provider.location(config));
+            print::or(location.unwrap_or_default(), print::NONE).into()
+        }),
+        column(
+            "Version",
+            "The Kubernetes version of its control plane in the cloud.",
+            |object, _| print::or(hosted_version(object), print::NONE).into(),
+        ),
+        column("Phase", "Where the sync stands.", |object, _| {
+            print::or(text(object, "/status/phase"), print::NONE).into()
+        }),
+        column("Synced", "Whether config and cloud agree.", |object, _| {
+            condition(object, "Synced")
+                .map_or("Unknown", |synced| text(synced, "/status"))
+                .into()
+        }),
+        column(
+            "Conflicts",
+            "Fields that both sides changed differently.",
+            |object, _| items(object, "/status/conflicts").len().to_string().into(),
+        ),
+        custom("Age", "date", 0, crate::column::CREATED, Cell::Age),
+    ]
+}
+
+/// The version that the cloud reports.
+fn hosted_version(object: &Value) -> &str {
+    let provider = config(object).map(|(provider, _)| provider.status_field());
+    provider.map_or("", |field| {
+        at(object, "/status")[field]["upstreamSpec"]["kubernetesVersion"]
+            .as_str()
+            .unwrap_or_default()
+    })
+}
+
+struct HostedClusters;
+
+impl HostedClusters {
+    /// Drops what the type does not know. Nulls stay in the spec: absent, null and empty are told apart to the disk.
+    fn drop_unknown<T: serde::de::DeserializeOwned>(
+        object: &mut Value,
+        field: &str,
+    ) -> Vec<String> {
+        let Some(part) = object.get_mut(field) else {
+            return Vec::new();
+        };
+        let Ok(reading) = decode::read::<T>(part, field) else {
+            return Vec::new();
+        };
+        let unknown = reading
+            .dropped
+            .into_iter()
+            .filter(|steps| !decode::reach(part, steps).is_none_or(Value::is_null))
+            .collect::<Vec<_>>();
+        decode::prune(part, &unknown);
+        unknown
+            .iter()
+            .map(|steps| decode::path(field, steps))
+            .collect()
+    }
+}
+
+impl Strategy for HostedClusters {
+    fn prune(&self, object: &mut Value) -> Vec<String> {
+        let mut dropped = super::prune_fields(object, &["spec", "status"]);
+        dropped.extend(Self::drop_unknown::<HostedClusterSpec>(object, "spec"));
+        dropped.extend(Self::drop_unknown::<HostedClusterStatus>(object, "status"));
+        dropped
+    }
+
+    fn validate(&self, object: &Value) -> Vec<FieldError> {
+        let spec = at(object, "/spec");
+        if spec.is_null() {
+            return vec![FieldError::required("spec", "")];
+        }
+        let mut errors = Vec::new();
+        match decode::read::<HostedClusterSpec>(spec, "spec") {
+            Ok(_) => errors.extend(validation::spec(spec)),
+            Err(error) => errors.extend(mistyped::<HostedClusterSpec, HostedClusterStatus>(
+                object, "spec", error,
+            )),
+        }
+        if let Some(status) = object.get("status")
+            && let Err(error) = decode::read::<HostedClusterStatus>(status, "status")
+        {
+            errors.extend(mistyped::<HostedClusterSpec, HostedClusterStatus>(
+                object, "status", error,
+            ));
+        }
+        errors
+    }
+
+    fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
+        validation::change(new, old)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,290 @@
+//! The kinds of the fleet: Karmada's API groups, in its shapes.
+
+mod cluster;
+pub(crate) mod explanation;
+mod hosted;
+pub(crate) mod inventory;
+mod topology;
+mod typed;
+mod work;
+
+use std::sync::Arc;
+
+use evenkeel_api::{
+    kind::{Cell, Column, Kind, KindScope},
+    openapi::Packed,
+    schema::TypeRef,
+};
+use evenkeel_shared::{
+    binding::{ClusterResourceBinding, ResourceBinding},
+    cluster::Cluster,
+    openapi::Shape,
+    overrides::{ClusterOverridePolicy, OverridePolicy, OverrideSpec},
+    policy::{
+        ClusterPropagationPolicy, ClusterTaintPolicy, ClusterTaintPolicySpec, PropagationPolicy,
+        PropagationSpec,
+    },
+    rebalancer::{RebalancerSpec, RebalancerStatus, WorkloadRebalancer},
+    topology::ClusterTopology,
+    work::Work,
+};
+use jiff::Timestamp;
+use serde_json::Value;
+
+use self::typed::Typed;
+pub(super) use self::typed::{mistyped, prune_fields};
+use super::{
+    column::{custom, wide},
+    status,
+};
+use crate::json::{items, text};
+
+const CATEGORIES: &[&str] = &["karmada-io"];
+
+/// Clusters, Works, bindings and policies.
+pub fn kinds() -> Vec<Kind> {
+    let mut kinds = vec![cluster::kind()];
+    kinds.extend(work::kinds());
+    kinds.extend(policy());
+    kinds.push(topology::kind());
+    kinds.push(rebalancer());
+    for kind in &mut kinds {
+        let shape = shape(kind.kind);
+        kind.schema = shape.as_ref().map(TypeRef::structural);
+        kind.openapi = shape.as_ref().map(Packed::of_value);
+    }
+    kinds.extend(config());
+    kinds.extend(hosted::kinds());
+    kinds.extend(inventory::profiles());
+    kinds
+}
+
+/// The schema of a kind whose objects are types of the protocol.
+fn shape(kind: &str) -> Option<Value> {
+    Some(match kind {
+        Cluster::KIND => Cluster::shape(),
+        Work::KIND => Work::shape(),
+        ResourceBinding::KIND => ResourceBinding::shape(),
+        ClusterResourceBinding::KIND => ClusterResourceBinding::shape(),
+        PropagationPolicy::KIND => PropagationPolicy::shape(),
+        ClusterPropagationPolicy::KIND => ClusterPropagationPolicy::shape(),
+        OverridePolicy::KIND => OverridePolicy::shape(),
+        ClusterOverridePolicy::KIND => ClusterOverridePolicy::shape(),
+        ClusterTaintPolicy::KIND => ClusterTaintPolicy::shape(),
+        ClusterTopology::KIND => ClusterTopology::shape(),
+        WorkloadRebalancer::KIND => WorkloadRebalancer::shape(),
+        _ => return None,
+    })
+}
+
+fn fleet_kind(
+    group: &'static str,
+    version: &'static str,
+    kind: &'static str,
+    plural: &'static str,
+    singular: &'static str,
+) -> Kind {
+    Kind {
+        categories: CATEGORIES,
+        ..Kind::new(group, version, kind, plural, singular)
+    }
+}
+
+fn created() -> Column {
+    custom(
+        "AGE",
+        "date",
+        0,
+        "Custom resource definition column (in JSONPath format): .metadata.creationTimestamp",
+        Cell::Age,
+    )
+}
+
+fn computed(
+    name: &'static str,
+    description: &'static str,
+    print: fn(&Value, Timestamp) -> Value,
+) -> Column {
+    custom(name, "string", 0, description, Cell::Computed(print))
+}
+
+/// `Deployment/web`, `Deployment/*`, or the kind with labels.
+fn selected(selector: &Value) -> String {
+    let name = match text(selector, "/name") {
+        "" if selector.get("labelSelector").is_some() => "(by label)",
+        "" => "*",
+        name => name,
+    };
+    format!("{}/{name}", text(selector, "/kind"))
+}
+
+/// `Duplicated`, `Weighted`, `Aggregated` or `Spread`.
+fn division(object: &Value) -> &str {
+    let placement = &object["spec"]["placement"];
+    if !items(placement, "/topologySpreadConstraints").is_empty() {
+        return "Spread";
+    }
+    match text(placement, "/replicaScheduling/replicaSchedulingType") {
+        "Divided" => text(placement, "/replicaScheduling/replicaDivisionPreference"),
+        _ => "Duplicated",
+    }
+}
+
+fn policy() -> Vec<Kind> {
+    const GROUP: &str = "policy.karmada.io";
+    let propagation_columns = || {
+        vec![
+            computed(
+                "CONFLICT-RESOLUTION",
+                "Custom resource definition column (in JSONPath format): .spec.conflictResolution",
+                |object, _| object["spec"]["conflictResolution"].clone(),
+            ),
+            computed(
+                "PRIORITY",
+                "Custom resource definition column (in JSONPath format): .spec.priority",
+                |object, _| match &object["spec"]["priority"] {
+                    Value::Null => Value::Null,
+                    priority => priority.to_string().into(),
+                },
+            ),
+            wide("RESOURCES", "string", "What it selects.", |object, _| {
+                let selectors = items(object, "/spec/resourceSelectors").iter();
+                selectors.map(selected).collect::<Vec<_>>().join(",").into()
+            }),
+            wide(
+                "REPLICAS",
+                "string",
+                "How replicas go to clusters.",
+                |object, _| division(object).into(),
+            ),
+            created(),
+        ]
+    };
+    let propagation: Typed<PropagationSpec> = typed::PROPAGATION;
+    let overrides: Typed<OverrideSpec> = typed::OVERRIDES;
+    let taints: Typed<ClusterTaintPolicySpec> = typed::TAINTS;
+    vec![
+        Kind {
+            short_names: &["pp"],
+            columns: propagation_columns(),
+            strategy: Arc::new(propagation),
+            ..fleet_kind(
+                GROUP,
+                "v1alpha1",
+                "PropagationPolicy",
+                "propagationpolicies",
+                "propagationpolicy",
+            )
+        },
+        Kind {
+            short_names: &["cpp"],
+            scope: KindScope::Cluster,
+            columns: propagation_columns(),
+            strategy: Arc::new(propagation),
+            ..fleet_kind(
+                GROUP,
+                "v1alpha1",
+                "ClusterPropagationPolicy",
+                "clusterpropagationpolicies",
+                "clusterpropagationpolicy",
+            )
+        },
+        Kind {
+            short_names: &["op"],
+            columns: vec![created()],
+            strategy: Arc::new(overrides),
+            ..fleet_kind(
+                GROUP,
+                "v1alpha1",
+                "OverridePolicy",
+                "overridepolicies",
+                "overridepolicy",
+            )
+        },
+        Kind {
+            short_names: &["cop"],
+            scope: KindScope::Cluster,
+            columns: vec![created()],
+            strategy: Arc::new(overrides),
+            ..fleet_kind(
+                GROUP,
+                "v1alpha1",
+                "ClusterOverridePolicy",
+                "clusteroverridepolicies",
+                "clusteroverridepolicy",
+            )
+        },
+        Kind {
+            scope: KindScope::Cluster,
+            columns: vec![created()],
+            strategy: Arc::new(taints),
+            ..fleet_kind(
+                GROUP,
+                "v1alpha1",
+                "ClusterTaintPolicy",
+                "clustertaintpolicies",
+                "clustertaintpolicy",
+            )
+        },
+    ]
+}
+
+/// Who asks for workloads to be placed from scratch.
+fn rebalancer() -> Kind {
+    let strategy: Typed<RebalancerSpec, RebalancerStatus> = typed::REBALANCER;
+    Kind {
+        scope: KindScope::Cluster,
+        columns: vec![created()],
+        subresources: vec![status()],
+        strategy: Arc::new(strategy),
+        ..fleet_kind(
+            "apps.karmada.io",
+            "v1alpha1",
+            WorkloadRebalancer::KIND,
+            "workloadrebalancers",
+            "workloadrebalancer",
+        )
+    }
+}
+
+/// What the reference's agent lists when it starts: kept as they are.
+fn config() -> Vec<Kind> {
+    const GROUP: &str = "config.karmada.io";
+    vec![
+        Kind {
+            short_names: &["ric"],
+            scope: KindScope::Cluster,
+            columns: vec![
+                computed(
+                    "TARGET-API-VERSION",
+                    "Custom resource definition column (in JSONPath format): .spec.target.apiVersion",
+                    |object, _| text(object, "/spec/target/apiVersion").into(),
+                ),
+                computed(
+                    "TARGET-KIND",
+                    "Custom resource definition column (in JSONPath format): .spec.target.kind",
+                    |object, _| text(object, "/spec/target/kind").into(),
+                ),
+                created(),
+            ],
+            ..fleet_kind(
+                GROUP,
+                "v1alpha1",
+                "ResourceInterpreterCustomization",
+                "resourceinterpretercustomizations",
+                "resourceinterpretercustomization",
+            )
+        },
+        Kind {
+            scope: KindScope::Cluster,
+            columns: vec![created()],
+            ..fleet_kind(
+                GROUP,
+                "v1alpha1",
+                "ResourceInterpreterWebhookConfiguration",
+                "resourceinterpreterwebhookconfigurations",
+                "resourceinterpreterwebhookconfiguration",
+            )
+        },
+    ]
+}

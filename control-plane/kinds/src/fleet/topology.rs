@@ -1,0 +1,79 @@
+//! `topology.evenkeel.io/v1alpha1` ClusterTopology.
+
+use std::sync::Arc;
+
+use evenkeel_api::kind::{Cell, Column, Kind, KindScope};
+use evenkeel_shared::topology::{self, ClusterTopology, ClusterTopologySpec};
+use jiff::Timestamp;
+use serde_json::Value;
+
+use super::typed::Typed;
+use crate::{
+    column::{CREATED, custom},
+    json::{items, text},
+    print,
+};
+
+/// Written by the agent as a whole: there is no status apart from it.
+const TOPOLOGY: Typed<ClusterTopologySpec> = Typed {
+    default: |_| {},
+    validate: |spec, _| topology::validate(spec),
+    warn: None,
+    status: None,
+};
+
+pub fn kind() -> Kind {
+    Kind {
+        scope: KindScope::Cluster,
+        columns: columns(),
+        strategy: Arc::new(TOPOLOGY),
+        ..Kind::new(
+            "topology.evenkeel.io",
+            "v1alpha1",
+            ClusterTopology::KIND,
+            "clustertopologies",
+            "clustertopology",
+        )
+    }
+}
+
+fn columns() -> Vec<Column> {
+    let column = |name, kind, description, print: fn(&Value, Timestamp) -> Value| {
+        custom(name, kind, 0, description, Cell::Computed(print))
+    };
+    vec![
+        column(
+            "Cells",
+            "integer",
+            "Groups of nodes that placement cannot tell apart.",
+            |object, _| items(object, "/spec/cells").len().into(),
+        ),
+        column("Nodes", "integer", "Nodes in all cells.", |object, _| {
+            sum(object, "nodes").into()
+        }),
+        column("Ready", "integer", "Those that are Ready.", |object, _| {
+            sum(object, "ready").into()
+        }),
+        column(
+            "Zones",
+            "string",
+            "The zones that its nodes are in.",
+            |object, _| {
+                let cells = items(object, "/spec/cells").iter();
+                let mut zones: Vec<&str> = cells
+                    .map(|cell| text(cell, "/labels/topology.kubernetes.io~1zone"))
+                    .filter(|zone| !zone.is_empty())
+                    .collect();
+                zones.sort_unstable();
+                zones.dedup();
+                print::or(&zones.join(","), print::NONE).into()
+            },
+        ),
+        custom("Age", "date", 0, CREATED, Cell::Age),
+    ]
+}
+
+fn sum(object: &Value, field: &str) -> i64 {
+    let cells = items(object, "/spec/cells").iter();
+    cells.filter_map(|cell| cell[field].as_i64()).sum()
+}

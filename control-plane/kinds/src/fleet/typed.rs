@@ -1,0 +1,481 @@
+//! Kinds whose spec and status are types of the protocol: unknown fields are pruned, wrong types named with their
+//! place, defaults filled in, rules checked.
+
+use std::marker::PhantomData;
+
+use evenkeel_api::{crd::Schema, kind::Strategy};
+use evenkeel_placement::{topology_spread, unsupported};
+use evenkeel_shared::{
+    binding::{ResourceBindingSpec, ResourceBindingStatus},
+    decode,
+    field::FieldError,
+    openapi::Shape,
+    overrides::OverrideSpec,
+    policy::{ClusterTaintPolicySpec, MatchConditionOperator, PropagationSpec},
+    rebalancer::{RebalancerSpec, RebalancerStatus},
+    validate, well_known,
+    work::{WorkSpec, WorkStatus},
+};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use crate::json::{at, fill, text};
+
+/// A kind with a spec of type `S`, and a status of type `T` where it has one.
+pub struct Typed<S, T = ()> {
+    /// Fills in what the client left out of the spec.
+    pub default: fn(&mut Value),
+    /// The rules of the spec, in a namespace (empty: cluster-scoped).
+    pub validate: fn(&S, &str) -> Vec<FieldError>,
+    /// What a spec asks for in vain.
+    pub warn: Option<fn(&S) -> Vec<String>>,
+    /// Whether it has a status.
+    pub status: Option<PhantomData<T>>,
+}
+
+impl<S, T> Clone for Typed<S, T> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<S, T> Copy for Typed<S, T> {}
+
+/// Works: nothing is filled in; manifests are the template's, and stay untouched.
+pub const WORK: Typed<WorkSpec, WorkStatus> = Typed {
+    default: |_| {},
+    validate: |spec, _| validate::work(spec),
+    warn: None,
+    status: Some(PhantomData),
+};
+
+/// Both kinds of bindings.
+pub const BINDING: Typed<ResourceBindingSpec, ResourceBindingStatus> = Typed {
+    default: |spec| {
+        fill(spec, "conflictResolution", "Abort");
+        failover(spec);
+        placement(spec);
+    },
+    validate: |spec, _| validate::binding(spec),
+    warn: None,
+    status: Some(PhantomData),
+};
+
+/// Both kinds of propagation policies.
+pub const PROPAGATION: Typed<PropagationSpec> = Typed {
+    default: |spec| {
+        fill(spec, "conflictResolution", "Abort");
+        fill(spec, "preemption", "Never");
+        fill(spec, "priority", 0);
+        fill(spec, "schedulerName", "default-scheduler");
+        failover(spec);
+        placement(spec);
+    },
+    validate: propagation,
+    warn: Some(unsupported::idle),
+    status: None,
+};
+
+/// Both kinds of override policies.
+pub const OVERRIDES: Typed<OverrideSpec> = Typed {
+    default: |_| {},
+    validate: validate::override_policy,
+    warn: None,
+    status: None,
+};
+
+/// Requests for a placement from scratch.
+pub const REBALANCER: Typed<RebalancerSpec, RebalancerStatus> = Typed {
+    default: |_| {},
+    validate: |spec, _| rebalancer(spec),
+    warn: None,
+    status: Some(PhantomData),
+};
+
+fn rebalancer(spec: &RebalancerSpec) -> Vec<FieldError> {
+    if spec.workloads.is_empty() {
+        return vec![FieldError::required("spec.workloads", "")];
+    }
+    let mut errors = Vec::new();
+    for (i, workload) in spec.workloads.iter().enumerate() {
+        let fields = [
+            ("apiVersion", &workload.api_version),
+            ("kind", &workload.kind),
+            ("name", &workload.name),
+        ];
+        for (name, _) in fields.iter().filter(|(_, value)| value.is_empty()) {
+            let path = format!("spec.workloads[{i}].{name}");
+            errors.push(FieldError::required(path, ""));
+        }
+    }
+    if let Some(life) = spec.ttl_seconds_after_finished
+        && life < 0
+    {
+        let why = "must be greater than or equal to 0";
+        let path = "spec.ttlSecondsAfterFinished";
+        errors.push(FieldError::invalid(path, &life.into(), why));
+    }
+    errors
+}
+
+/// Taints by condition. Taints that evict need nobody's leave beyond the right to write the policy.
+pub const TAINTS: Typed<ClusterTaintPolicySpec> = Typed {
+    default: |_| {},
+    validate: |spec, _| {
+        let mut errors = validate::taint_policy(spec, true);
+        errors.extend(taint_policy(spec));
+        errors
+    },
+    warn: None,
+    status: None,
+};
+
+/// What the reference's schema asks for of a taint policy.
+fn taint_policy(spec: &ClusterTaintPolicySpec) -> Vec<FieldError> {
+    let mut errors = Vec::new();
+    if spec.taints.is_empty() {
+        errors.push(FieldError::required("spec.taints", ""));
+    }
+    for (i, taint) in spec.taints.iter().enumerate() {
+        let path = format!("spec.taints[{i}]");
+        if taint.key.is_empty() {
+            errors.push(FieldError::required(format!("{path}.key"), ""));
+        }
+        let effects = [well_known::NO_SCHEDULE, well_known::NO_EXECUTE];
+        if !effects.contains(&taint.effect.as_str()) {
+            let given = taint.effect.as_str().into();
+            errors.push(FieldError::not_supported(
+                format!("{path}.effect"),
+                &given,
+                &effects,
+            ));
+        }
+    }
+    for (field, conditions) in [
+        ("addOnConditions", &spec.add_on_conditions),
+        ("removeOnConditions", &spec.remove_on_conditions),
+    ] {
+        for (i, condition) in conditions.iter().enumerate() {
+            let path = format!("spec.{field}[{i}]");
+            if condition.condition_type.is_empty() {
+                errors.push(FieldError::required(format!("{path}.conditionType"), ""));
+            }
+            let known = matches!(
+                condition.operator,
+                Some(MatchConditionOperator::In | MatchConditionOperator::NotIn)
+            );
+            if !known {
+                let given = condition.operator.as_ref();
+                let given = given.map_or("", MatchConditionOperator::as_str).into();
+                errors.push(FieldError::not_supported(
+                    format!("{path}.operator"),
+                    &given,
+                    &["In", "NotIn"],
+                ));
+            }
+        }
+    }
+    errors
+}
+
+fn propagation(spec: &PropagationSpec, namespace: &str) -> Vec<FieldError> {
+    let mut errors = validate::propagation_policy(spec, namespace);
+    // The rules of Kubernetes' own field, and what would do nothing, where the shape's rules have not found the same fault.
+    let constraints = &spec.placement.topology_spread_constraints;
+    let path = "spec.placement.topologySpreadConstraints";
+    let more = unsupported::refused(spec).into_iter();
+    let mut known: std::collections::HashSet<_> =
+        errors.iter().map(|one| one.path.clone()).collect();
+    for error in more.chain(topology_spread::validate::validate(constraints, path)) {
+        if known.insert(error.path.clone()) {
+            errors.push(error);
+        }
+    }
+    errors
+}
+
+fn failover(spec: &mut Value) {
+    if let Some(application) = spec.pointer_mut("/failover/application") {
+        fill(application, "purgeMode", "Gracefully");
+        if application["purgeMode"] == "Gracefully" {
+            fill(application, "gracePeriodSeconds", 600);
+        }
+        if let Some(conditions) = application.get_mut("decisionConditions") {
+            fill(conditions, "tolerationSeconds", 300);
+        }
+    }
+    if let Some(cluster) = spec.pointer_mut("/failover/cluster") {
+        fill(cluster, "purgeMode", "Gracefully");
+    }
+}
+
+fn placement(spec: &mut Value) {
+    if let Some(scheduling) = spec.pointer_mut("/placement/replicaScheduling") {
+        fill(scheduling, "replicaSchedulingType", "Divided");
+        if text(scheduling, "/replicaSchedulingType") == "Divided" {
+            fill(scheduling, "replicaDivisionPreference", "Weighted");
+        }
+    }
+}
+
+/// Drops what the type does not know, and gives the paths of what was there. What does not have the type stays, for
+/// validation to name.
+pub fn prune<T: DeserializeOwned>(object: &mut Value, field: &str) -> Vec<String> {
+    let Some(part) = object.get_mut(field) else {
+        return Vec::new();
+    };
+    let Ok(dropped) = decode::read::<T>(part, field).map(|reading| reading.dropped) else {
+        return Vec::new();
+    };
+    let named = dropped
+        .iter()
+        .filter(|steps| !decode::reach(part, steps).is_none_or(Value::is_null))
+        .map(|steps| decode::path(field, steps))
+        .collect();
+    decode::prune(part, &dropped);
+    named
+}
+
+/// Drops the fields of an object that its kind does not have, and gives their names.
+pub fn prune_fields(object: &mut Value, known: &[&str]) -> Vec<String> {
+    let mut dropped = Vec::new();
+    if let Some(fields) = object.as_object_mut() {
+        fields.retain(|name, value| {
+            let keeps = ["apiVersion", "kind", "metadata"].contains(&name.as_str())
+                || known.contains(&name.as_str());
+            if !keeps && !value.is_null() {
+                dropped.push(name.clone());
+            }
+            keeps && !value.is_null()
+        });
+    }
+    dropped
+}
+
+/// What is wrong with an object that does not have its type: all of it, where the schema can tell.
+pub fn mistyped<S: Shape, T: Shape>(
+    object: &Value,
+    field: &str,
+    found: FieldError,
+) -> Vec<FieldError> {
+    let part = if field == "status" {
+        T::shape()
+    } else {
+        S::shape()
+    };
+    let schema = Schema::read(&json!({"type": "object", "properties": {field: part}}));
+    let errors = schema.check(&json!({field: object[field]}));
+    if errors.is_empty() {
+        vec![found]
+    } else {
+        errors
+    }
+}
+
+/// What is wrong with the status of an object, if it has one.
+pub fn check_status<S: Shape, T: Shape + DeserializeOwned>(object: &Value) -> Vec<FieldError> {
+    let read = |status| decode::read::<T>(status, "status").err();
+    let error = object.get("status").and_then(read);
+    error.map_or_else(Vec::new, |error| mistyped::<S, T>(object, "status", error))
+}
+
+impl<S, T> Strategy for Typed<S, T>
+where
+    S: DeserializeOwned + Shape + Send + Sync + 'static,
+    T: DeserializeOwned + Shape + Send + Sync + 'static,
+{
+    fn prune(&self, object: &mut Value) -> Vec<String> {
+        let known = if self.status.is_some() {
+            &["spec", "status"][..]
+        } else {
+            &["spec"]
+        };
+        let mut dropped = prune_fields(object, known);
+        dropped.extend(prune::<S>(object, "spec"));
+        if self.status.is_some() {
+            dropped.extend(prune::<T>(object, "status"));
+        }
+        dropped
+    }
+
+    fn default(&self, object: &mut Value) {
+        if let Some(spec) = object.get_mut("spec").filter(|spec| spec.is_object()) {
+            (self.default)(spec);
+        }
+    }
+
+    fn validate(&self, object: &Value) -> Vec<FieldError> {
+        let spec = at(object, "/spec");
+        if spec.is_null() {
+            return vec![FieldError::required("spec", "")];
+        }
+        let mut errors = Vec::new();
+        match decode::read::<S>(spec, "spec") {
+            Ok(reading) => {
+                let namespace = text(object, "/metadata/namespace");
+                errors.extend((self.validate)(&reading.value, namespace));
+            }
+            Err(error) => errors.extend(mistyped::<S, T>(object, "spec", error)),
+        }
+        if self.status.is_some() {
+            errors.extend(check_status::<S, T>(object));
+        }
+        errors
+    }
+
+    fn independent_fields(&self) -> &'static [evenkeel_shared::json::parse::Path] {
+        &[&["spec"]]
+    }
+
+    /// The one part that these kinds have is the status, which leaves the spec as it was stored.
+    fn check_part(&self, _: &str, new: &Value, _: &Value, errors: &mut Vec<FieldError>) {
+        errors.extend(check_status::<S, T>(new));
+    }
+
+    fn warnings(&self, new: &Value, _: Option<&Value>) -> Vec<String> {
+        let read = |_| decode::read::<S>(at(new, "/spec"), "spec").ok();
+        let reading = self.warn.and_then(read);
+        let warn = self.warn.zip(reading);
+        warn.map_or_else(Vec::new, |(warn, reading)| warn(&reading.value))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_taint_policy_says_what_it_means() {
+        let paths = |spec: Value| -> Vec<String> {
+            let policy = json!({
+                "apiVersion": "policy.karmada.io/v1alpha1", "kind": "ClusterTaintPolicy", "metadata": {"name": "p"},
+                "spec": spec,
+            });
+            let errors = TAINTS.validate(&policy);
+            errors.into_iter().map(|error| error.path).collect()
+        };
+        let ready = json!({"conditionType": "Ready", "operator": "In", "statusValues": ["False"]});
+        let taint = json!({"key": "k", "effect": "NoExecute"});
+        let table = [
+            (
+                json!({"addOnConditions": [ready], "taints": [taint]}),
+                vec![],
+            ),
+            (json!({"addOnConditions": [ready]}), vec!["spec.taints"]),
+            (
+                json!({"taints": [{"effect": "PreferNoSchedule"}]}),
+                vec!["spec.taints[0].key", "spec.taints[0].effect"],
+            ),
+            (
+                json!({"removeOnConditions": [{"operator": "Is"}], "taints": [taint]}),
+                vec![
+                    "spec.removeOnConditions[0].conditionType",
+                    "spec.removeOnConditions[0].operator",
+                ],
+            ),
+            (json!({"taints": [taint, taint]}), vec!["spec.taints[0]"]),
+        ];
+        for (spec, expected) in table {
+            assert_eq!(paths(spec.clone()), expected, "{spec}");
+        }
+    }
+
+    #[test]
+    fn what_is_not_acted_on_is_refused_with_its_path() {
+        let paths = |change: Value| -> Vec<String> {
+            let mut policy = json!({
+                "apiVersion": "policy.karmada.io/v1alpha1", "kind": "PropagationPolicy", "metadata": {"name": "p"},
+                "spec": {"resourceSelectors": [{"apiVersion": "v1", "kind": "Pod"}], "placement": {}},
+            });
+            for (field, value) in change.as_object().unwrap() {
+                policy["spec"][field] = value.clone();
+            }
+            PROPAGATION.default(&mut policy);
+            let errors = PROPAGATION.validate(&policy);
+            errors.into_iter().map(|error| error.path).collect()
+        };
+        let key = "topology.kubernetes.io/zone";
+        let zone = json!({"maxSkew": 1, "topologyKey": key, "whenUnsatisfiable": "ScheduleAnyway"});
+        let mut odd = zone.clone();
+        odd["minDomains"] = json!(2);
+        let topology = "spec.placement.topologySpreadConstraints";
+        let duplicated = json!({"replicaSchedulingType": "Duplicated"});
+        let table = [
+            (json!({}), vec![]),
+            (json!({"placement": {"rebalance": "Never"}}), vec![]),
+            (
+                json!({"placement": {"rebalance": "OnViolation"}}),
+                vec!["spec.placement.rebalance".to_owned()],
+            ),
+            (
+                json!({"placement": {"topologySpreadConstraints": [zone], "rebalance": "OnViolation"}}),
+                vec![],
+            ),
+            (json!({"dependentOverrides": ["o"]}), vec![]),
+            (json!({"activationPreference": "Lazy"}), vec![]),
+            (
+                json!({"placement": {"workloadAffinity": {"affinity": {"groupByLabelKey": "a"}}}}),
+                vec![],
+            ),
+            (
+                json!({"association": true}),
+                vec!["spec.association".to_owned()],
+            ),
+            (
+                json!({"schedulePriority": {"priorityClassSource": "KubePriorityClass", "priorityClassName": "a"}}),
+                vec![],
+            ),
+            (
+                json!({"schedulePriority": {"priorityClassSource": "KubePriorityClass"}}),
+                vec!["spec.schedulePriority.priorityClassName".to_owned()],
+            ),
+            (
+                json!({"placement": {"topologySpreadConstraints": [zone], "replicaScheduling": duplicated}}),
+                vec![topology.to_owned()],
+            ),
+            (
+                json!({"placement": {"topologySpreadConstraints": [odd]}}),
+                vec![format!("{topology}[0].minDomains")],
+            ),
+        ];
+        for (change, expected) in table {
+            assert_eq!(paths(change.clone()), expected, "{change}");
+        }
+    }
+
+    #[test]
+    fn defaults_are_the_references() {
+        let mut policy = json!({
+            "apiVersion": "policy.karmada.io/v1alpha1", "kind": "PropagationPolicy", "metadata": {"name": "p"},
+            "spec": {
+                "resourceSelectors": [{"apiVersion": "v1", "kind": "Pod", "odd": 1}],
+                "placement": {"replicaScheduling": {}},
+                "failover": {"application": {"decisionConditions": {}}, "cluster": {}},
+            },
+            "status": {"x": 1},
+        });
+        assert_eq!(
+            PROPAGATION.prune(&mut policy),
+            ["status", "spec.resourceSelectors[0].odd"]
+        );
+        PROPAGATION.default(&mut policy);
+        assert_eq!(
+            policy["spec"],
+            json!({
+                "conflictResolution": "Abort", "preemption": "Never", "priority": 0, "schedulerName": "default-scheduler",
+                "resourceSelectors": [{"apiVersion": "v1", "kind": "Pod"}],
+                "placement": {"replicaScheduling": {"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Weighted"}},
+                "failover": {
+                    "application": {"decisionConditions": {"tolerationSeconds": 300}, "purgeMode": "Gracefully", "gracePeriodSeconds": 600},
+                    "cluster": {"purgeMode": "Gracefully"},
+                },
+            })
+        );
+        assert!(policy.get("status").is_none());
+        let again = policy.clone();
+        PROPAGATION.default(&mut policy);
+        assert_eq!(policy, again, "defaults are filled in once");
+    }
+}

@@ -1,0 +1,83 @@
+//! Rules that several kinds share.
+
+use evenkeel_shared::field::FieldError;
+use serde_json::Value;
+
+use crate::{
+    field_errors::{Faults, Place},
+    json::at,
+};
+
+fn pointer(path: &str) -> String {
+    format!("/{}", path.replace('.', "/"))
+}
+
+/// These fields may not change.
+pub fn immutable(new: &Value, old: &Value, paths: &[&str]) -> Vec<FieldError> {
+    let mut faults = Faults::default();
+    for path in paths {
+        let (now, before) = (at(new, &pointer(path)), at(old, &pointer(path)));
+        let (place, why) = (Place::Root(path), "field is immutable");
+        if now == before {
+            continue;
+        }
+        if now["matchLabels"].is_object() || now["matchExpressions"].is_array() {
+            faults.invalid_selector(place, now, why);
+        } else {
+            faults.invalid(place, now.clone(), why);
+        }
+    }
+    faults.found()
+}
+
+/// The number of a percentage: digits and a percent sign.
+fn percent(text: &str) -> Option<u64> {
+    let digits = text.strip_suffix('%')?;
+    let is_number = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
+    is_number.then(|| digits.parse().unwrap_or(u64::MAX))
+}
+
+/// Whether a count or a percentage means nothing.
+pub fn is_none(value: &Value) -> bool {
+    let number = |text: &str| percent(text).or_else(|| text.parse().ok());
+    value.as_i64() == Some(0)
+        || value
+            .as_str()
+            .is_some_and(|text| number(text).unwrap_or_default() == 0)
+}
+
+/// A count, or a percentage.
+pub fn number_or_percent(value: &Value, at: Place<'_>, faults: &mut Faults) {
+    if value.as_str().is_some_and(|text| percent(text).is_none()) {
+        let why = "a valid percent string must be a numeric string followed by an ending '%' (e.g. '1%',  or '93%', regex used for validation is '[0-9]+%')";
+        faults.invalid(at, value.clone(), why);
+    } else {
+        faults.not_negative(at, value);
+    }
+}
+
+/// A percentage of something that is there.
+pub fn not_more_than_all(value: &Value, at: Place<'_>, faults: &mut Faults) {
+    let percent = value.as_str().and_then(percent);
+    if percent.is_some_and(|percent| percent > 100) {
+        faults.invalid(at, value.clone(), "must not be greater than 100%");
+    }
+}
+
+/// Once `immutable` is set, it stays, and so do these fields.
+pub fn frozen(new: &Value, old: &Value, fields: &[&str]) -> Vec<FieldError> {
+    if old["immutable"] != true {
+        return Vec::new();
+    }
+    let why = "field is immutable when `immutable` is set";
+    let mut errors = Vec::new();
+    if new["immutable"] != true {
+        errors.push(FieldError::forbidden("immutable", why));
+    }
+    for field in fields {
+        if new[*field] != old[*field] {
+            errors.push(FieldError::forbidden(*field, why));
+        }
+    }
+    errors
+}

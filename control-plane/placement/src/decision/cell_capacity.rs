@@ -1,0 +1,272 @@
+//! The cells of the chosen clusters: what they are called, what they hold, and what they have room for.
+//!
+//! A cluster whose nodes are reported has the cells that its agent tells. Of another one nothing is known but its zones:
+//! it is one cell in each of them, or one cell if it names none, and what it has and holds is taken to lie in them evenly.
+
+use std::collections::HashMap;
+
+use evenkeel_shared::work::CellPods;
+
+use super::{
+    cells::{CLUSTER, PROVIDER, REGION, ZONE},
+    eligible_nodes::Reach,
+};
+use crate::{
+    cluster_spread::order::Candidate,
+    fleet::ClusterView,
+    topology::Topology,
+    topology_spread::{Labels, Node, nodes::Exclusion},
+};
+
+/// By cluster: where the pods of the workload are, as its agent reports it.
+pub type Held<'a> = &'a [(&'a str, &'a [CellPods])];
+
+/// All cells; each list has one entry per cell.
+#[derive(Debug, Default)]
+pub struct Ground {
+    /// With the labels that are asked about, and no others.
+    pub nodes: Vec<Node>,
+    /// Index of its cluster among the chosen.
+    pub cluster: Vec<usize>,
+    /// Replicas of the workload that it may hold, those included that it holds.
+    pub capacity: Vec<u64>,
+    /// Replicas of the workload that it holds.
+    pub previous: Vec<u64>,
+    /// Why it gets no replica.
+    pub exclusions: Vec<Option<Exclusion>>,
+    /// Whether it has nodes, or what passes for them; others would come for pods.
+    pub there: Vec<bool>,
+    /// Whether the pods accept its labels.
+    pub accepted: Vec<bool>,
+    /// Whether they tolerate its taints.
+    pub tolerated: Vec<bool>,
+    /// By cluster: whether its agent told where all of the replicas are.
+    pub told: Vec<bool>,
+}
+
+/// Divides `total` by weights: each gets at most its weight as long as the weights suffice.
+fn apportion(total: u64, weights: &[u64]) -> Vec<u64> {
+    let sum: u128 = weights.iter().map(|&weight| u128::from(weight)).sum();
+    if sum == 0 {
+        return vec![0; weights.len()];
+    }
+    let part = |weight: u64| {
+        let part = u128::from(total) * u128::from(weight) / sum;
+        u64::try_from(part).unwrap_or(u64::MAX)
+    };
+    let mut parts: Vec<u64> = weights.iter().map(|&weight| part(weight)).collect();
+    // Less than one for each is left over.
+    let mut left = total - parts.iter().sum::<u64>();
+    for (part, _) in parts
+        .iter_mut()
+        .zip(weights)
+        .filter(|(_, weight)| **weight > 0)
+    {
+        let more = left.min(1);
+        *part += more;
+        left -= more;
+    }
+    parts
+}
+
+/// Where a cluster's replicas are: as they were seen, and the others evenly in the cells that are open to them, or in all
+/// if none is.
+fn settle(own: u64, seen: &[u64], open: &[bool]) -> Vec<u64> {
+    let known = seen
+        .iter()
+        .fold(0, |sum: u64, &seen| sum.saturating_add(seen));
+    if known >= own {
+        return apportion(own, seen);
+    }
+    let anywhere = !open.contains(&true);
+    let weights: Vec<u64> = open
+        .iter()
+        .map(|&open| u64::from(open || anywhere))
+        .collect();
+    let rest = apportion(own - known, &weights);
+    seen.iter()
+        .zip(rest)
+        .map(|(seen, rest)| seen + rest)
+        .collect()
+}
+
+impl Ground {
+    /// Adds the cells of a cluster that holds `own` replicas, with these labels.
+    pub fn add(
+        &mut self,
+        candidate: &Candidate<'_>,
+        own: u64,
+        held: &[CellPods],
+        labels: &[&str],
+        reach: &mut Reach<'_>,
+    ) {
+        let cluster = candidate.cluster;
+        let before = self.nodes.len();
+        let room = u64::try_from(candidate.available).unwrap_or(0);
+        let told = match cluster.topology.as_deref() {
+            Some(topology) => self.add_cells(cluster, topology, (room, own), held, labels, reach),
+            None => false,
+        };
+        // What a cluster holds that has no nodes any more, or none that is Ready, is still there.
+        if cluster.topology.is_none() || (self.nodes.len() == before && own > 0) {
+            let room = if cluster.topology.is_none() { room } else { 0 };
+            self.add_zones(cluster, room, own, labels);
+        }
+        self.told.push(told);
+    }
+
+    /// By cell: replicas that agents report. Where they are is known as well as that of those which were given.
+    pub fn reported(&self, chosen: &[Candidate<'_>], seen: &[(&str, i64)]) -> Vec<u64> {
+        let seen: HashMap<&str, i64> = seen.iter().copied().collect();
+        let mut reported = vec![0; self.cluster.len()];
+        for (at, candidate) in chosen.iter().enumerate() {
+            let seen = seen.get(candidate.cluster.name.as_str()).copied();
+            let seen = u64::try_from(seen.unwrap_or(0)).unwrap_or(0);
+            let cells = (0..self.cluster.len()).filter(|&cell| self.cluster[cell] == at);
+            let cells: Vec<usize> = cells.collect();
+            let mut weights: Vec<u64> = cells.iter().map(|&cell| self.previous[cell]).collect();
+            if weights.iter().all(|&weight| weight == 0) {
+                weights = vec![1; cells.len()];
+            }
+            for (cell, replicas) in cells.into_iter().zip(apportion(seen, &weights)) {
+                reported[cell] = replicas;
+            }
+        }
+        reported
+    }
+
+    fn push(&mut self, cluster: &ClusterView, name: Option<&str>, own: &Labels, asked: &[&str]) {
+        let given = |value: &str| (!value.is_empty()).then(|| value.to_owned());
+        let value = |key: &str| match key {
+            CLUSTER => given(&cluster.name),
+            PROVIDER => given(&cluster.provider),
+            _ => {
+                let region = || given(&cluster.region).filter(|_| key == REGION);
+                let own = own.get(key).cloned();
+                own.or_else(region)
+                    .or_else(|| cluster.labels.get(key).cloned())
+            }
+        };
+        let labels = asked
+            .iter()
+            .filter_map(|key| Some(((*key).to_owned(), value(key)?)));
+        self.nodes.push(Node {
+            name: name.map_or_else(
+                || cluster.name.clone(),
+                |name| format!("{}/{name}", cluster.name),
+            ),
+            labels: labels.collect(),
+            taints: Vec::new(),
+        });
+        self.cluster.push(self.told.len());
+    }
+
+    fn add_zones(&mut self, cluster: &ClusterView, room: u64, own: u64, labels: &[&str]) {
+        let count = cluster.zones.len().max(1);
+        let even = vec![1; count];
+        let (room, own) = (apportion(room, &even), apportion(own, &even));
+        for at in 0..count {
+            let zone = cluster.zones.get(at);
+            let place = zone.map(|zone| (ZONE.to_owned(), zone.clone()));
+            self.push(
+                cluster,
+                zone.map(String::as_str),
+                &place.into_iter().collect(),
+                labels,
+            );
+            // It holds what it holds, however its room was reckoned.
+            self.capacity.push(room[at].max(own[at]));
+            self.previous.push(own[at]);
+            self.exclusions.push(None);
+            self.there.push(true);
+            self.accepted.push(true);
+            self.tolerated.push(true);
+        }
+    }
+
+    /// Whether the agent told where all replicas are.
+    fn add_cells(
+        &mut self,
+        cluster: &ClusterView,
+        topology: &Topology,
+        (available, own): (u64, u64),
+        held: &[CellPods],
+        labels: &[&str],
+        reach: &mut Reach<'_>,
+    ) -> bool {
+        let seen_in = |name: &str| {
+            let pods = held.iter().find(|pods| pods.cell == name);
+            pods.map_or(0, |pods| u64::try_from(pods.pods).unwrap_or(0))
+        };
+        // A cell without a node that is Ready is no place, unless pods are there.
+        let cells: Vec<_> = topology
+            .cells
+            .iter()
+            .map(|cell| (cell, seen_in(&cell.name)))
+            .filter(|(cell, seen)| cell.ready || cell.potential > 0 || *seen > 0)
+            .collect();
+        let (mut rooms, mut open) = (Vec::new(), Vec::new());
+        let start = self.exclusions.len();
+        for (cell, _) in &cells {
+            let accepted = reach.accepts(topology, cell);
+            let taint = reach.taint(cell);
+            self.there.push(cell.potential == 0);
+            self.accepted.push(accepted);
+            self.tolerated.push(taint.is_none());
+            let excluded = if accepted {
+                taint.map(Exclusion::taint)
+            } else {
+                Some(Exclusion::Affinity)
+            };
+            open.push(excluded.is_none() && (cell.ready || cell.potential > 0));
+            let room = if excluded.is_none() {
+                reach.room_of(cell)
+            } else {
+                0
+            };
+            rooms.push(u64::try_from(room).unwrap_or(0));
+            self.exclusions.push(excluded);
+        }
+        let seen: Vec<u64> = cells.iter().map(|(_, seen)| *seen).collect();
+        let previous = settle(own, &seen, &open);
+        // The cluster as a whole is reckoned by the sizes of its nodes: its cells have no more room than it has.
+        let fresh = available.saturating_sub(own);
+        let whole = rooms
+            .iter()
+            .fold(0, |sum: u64, &room| sum.saturating_add(room));
+        if whole > fresh {
+            rooms = apportion(fresh, &rooms);
+        }
+        for (at, (cell, _)) in cells.iter().enumerate() {
+            self.push(cluster, Some(&cell.name), &cell.labels, labels);
+            self.previous.push(previous[at]);
+            self.capacity.push(previous[at].saturating_add(rooms[at]));
+            // A taint or a label that came later drives nothing away.
+            if previous[at] > 0 {
+                self.exclusions[start + at] = None;
+            }
+        }
+        own > 0 && seen.iter().sum::<u64>() == own
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replicas_are_where_they_were_seen_and_the_others_evenly_where_they_may_be() {
+        let table = [
+            (0, vec![], vec![], vec![]),
+            (5, vec![0, 0, 0], vec![true; 3], vec![2, 2, 1]),
+            (5, vec![3, 2, 0], vec![true; 3], vec![3, 2, 0]),
+            (6, vec![3, 2, 0], vec![false, false, true], vec![3, 2, 1]),
+            (6, vec![3, 2, 0], vec![false; 3], vec![4, 2, 0]),
+            (2, vec![3, 1, 0], vec![true; 3], vec![2, 0, 0]),
+            (3, vec![3, 3, 0], vec![true; 3], vec![2, 1, 0]),
+        ];
+        for (own, seen, open, expected) in table {
+            assert_eq!(settle(own, &seen, &open), expected, "{own} of {seen:?}");
+        }
+    }
+}

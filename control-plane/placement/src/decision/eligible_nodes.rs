@@ -1,0 +1,154 @@
+//! Which nodes of a cluster a pod may be on, and the room that there is for it there.
+//!
+//! An agent reports few labels of its nodes. What a pod asks of others is not held against a cell: the scheduler of the
+//! member knows better.
+
+use evenkeel_shared::{binding::ReplicaRequirements, taint};
+use k8s_openapi::api::core::v1::{
+    Affinity, NodeAffinity as Given, NodeSelector, NodeSelectorTerm, PodSpec, Taint, Toleration,
+};
+
+use crate::{
+    capacity,
+    capacity::{Replica, Taken},
+    fleet::ClusterView,
+    topology::{Cell, Topology},
+    topology_spread::affinity::NodeAffinity,
+};
+
+/// What a workload's pods ask of their nodes.
+#[derive(Debug)]
+pub struct Reach<'a> {
+    requirements: Option<&'a ReplicaRequirements>,
+    replica: Replica<'a>,
+    tolerations: &'a [Toleration],
+    /// The labels that its selector and its required affinity speak of.
+    labels: Vec<&'a str>,
+    /// What is left of them, by the labels of which nothing is known: most cells are alike in that.
+    known: Vec<(Vec<&'a str>, NodeAffinity)>,
+}
+
+impl<'a> Reach<'a> {
+    /// By what one replica needs.
+    pub fn new(needs: Option<&'a ReplicaRequirements>) -> Self {
+        let claim = needs.and_then(|needs| needs.node_claim.as_ref());
+        let terms = claim
+            .and_then(|claim| claim.hard_node_affinity.as_ref())
+            .map_or(&[][..], |affinity| &affinity.node_selector_terms);
+        let expressions = terms
+            .iter()
+            .flat_map(|term| term.match_expressions.iter().flatten())
+            .map(|expression| expression.key.as_str());
+        let selector = claim.map(|claim| claim.node_selector.keys().map(String::as_str));
+        let mut labels: Vec<&str> = selector.into_iter().flatten().chain(expressions).collect();
+        labels.sort_unstable();
+        labels.dedup();
+        Self {
+            requirements: needs,
+            replica: Replica::new(needs),
+            tolerations: claim.map_or(&[], |claim| &claim.tolerations),
+            labels,
+            known: Vec::new(),
+        }
+    }
+
+    /// Whether the labels of a cell are as the pods want them, as far as they are known.
+    pub fn accepts(&mut self, topology: &Topology, cell: &Cell) -> bool {
+        if self.labels.is_empty() {
+            return true;
+        }
+        let unknown = |label: &&str| topology.is_unknown(cell, label);
+        let unknown: Vec<&str> = self.labels.iter().copied().filter(unknown).collect();
+        let place = self.known.iter().position(|(labels, _)| *labels == unknown);
+        let place = place.unwrap_or_else(|| {
+            let affinity = self.affinity(&unknown);
+            self.known.push((unknown, affinity));
+            self.known.len() - 1
+        });
+        self.known[place].1.accepts(&cell.labels)
+    }
+
+    /// What the pods ask of labels other than these.
+    fn affinity(&self, unknown: &[&str]) -> NodeAffinity {
+        let claim = self
+            .requirements
+            .and_then(|needs| needs.node_claim.as_ref());
+        let Some(claim) = claim else {
+            return NodeAffinity::default();
+        };
+        let is_known = |label: &str| !unknown.contains(&label);
+        let selector = claim.node_selector.iter();
+        let selector = selector.filter(|(label, _)| is_known(label));
+        // One term of which nothing is known may hold everywhere, and one is enough.
+        let terms = claim.hard_node_affinity.as_ref().and_then(|affinity| {
+            let terms = affinity.node_selector_terms.iter();
+            terms
+                .map(|term| known_part(term, is_known))
+                .collect::<Option<Vec<_>>>()
+        });
+        NodeAffinity::new(&PodSpec {
+            node_selector: Some(selector.map(|(k, v)| (k.clone(), v.clone())).collect()),
+            affinity: terms.map(|terms| Affinity {
+                node_affinity: Some(Given {
+                    required_during_scheduling_ignored_during_execution: Some(NodeSelector {
+                        node_selector_terms: terms,
+                    }),
+                    ..Given::default()
+                }),
+                ..Affinity::default()
+            }),
+            ..PodSpec::default()
+        })
+    }
+
+    /// The first taint of a cell that keeps the pods off.
+    pub fn taint<'b>(&self, cell: &'b Cell) -> Option<&'b Taint> {
+        taint::first_untolerated(&cell.taints, self.tolerations)
+    }
+
+    /// Replicas that the Ready nodes of a cell have room for.
+    pub fn room_of(&mut self, cell: &Cell) -> i64 {
+        capacity::room(Some(&cell.resources), &mut self.replica).saturating_add(cell.potential)
+    }
+
+    /// Replicas that a cluster has room for on nodes that the pods may be on, less what others were given and it has not
+    /// reported.
+    pub fn room(&mut self, cluster: &ClusterView, taken: Option<&Taken>) -> i64 {
+        let whole = capacity::left(cluster.resources.as_deref(), &mut self.replica, taken);
+        let Some(topology) = &cluster.topology else {
+            return whole;
+        };
+        let may_differ =
+            !self.labels.is_empty() || topology.cells.iter().any(|cell| !cell.taints.is_empty());
+        if whole == 0 || !may_differ {
+            return whole;
+        }
+        let mut room = 0_i64;
+        for cell in topology.cells.iter().filter(|cell| cell.potential == 0) {
+            if self.taint(cell).is_none() && self.accepts(topology, cell) {
+                room = room.saturating_add(self.room_of(cell));
+            }
+        }
+        whole.min(room)
+    }
+}
+
+/// A term without what is not known; `None` if nothing is left of it.
+fn known_part(
+    term: &NodeSelectorTerm,
+    is_known: impl Fn(&str) -> bool,
+) -> Option<NodeSelectorTerm> {
+    let given = term.match_expressions.as_deref().unwrap_or_default();
+    let names = term.match_fields.as_deref().unwrap_or_default();
+    let known: Vec<_> = given
+        .iter()
+        .filter(|expression| is_known(&expression.key))
+        .cloned()
+        .collect();
+    // One that was empty from the start matches nothing, and stays so.
+    let is_open = known.is_empty() && !(given.is_empty() && names.is_empty());
+    (!is_open).then_some(NodeSelectorTerm {
+        match_expressions: Some(known),
+        match_fields: None,
+    })
+}

@@ -1,0 +1,234 @@
+//! Default constraints as an operator configures them: the fields of the scheduler's `PodTopologySpreadArgs`.
+
+use evenkeel_shared::{field::FieldError, validate::names};
+use k8s_openapi::api::core::v1::TopologySpreadConstraint;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::{
+    constraint::{DO_NOT_SCHEDULE, SCHEDULE_ANYWAY},
+    defaults::Defaults,
+    validate::{check_min_domains, check_policies, pair},
+};
+
+const SYSTEM: &str = "System";
+const LIST: &str = "List";
+
+/// What is configured.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+pub struct DefaultConstraints {
+    /// `System` for what is built in, or `List` for one's own; `System` when not given.
+    pub defaulting_type: Option<String>,
+    /// One's own, for `List`. Empty: no defaults.
+    pub default_constraints: Vec<TopologySpreadConstraint>,
+}
+
+impl DefaultConstraints {
+    /// The defaults that this asks for; `system` are those that are built in.
+    ///
+    /// # Errors
+    /// Every fault, with the path of its field below `path`, which may be empty. What the scheduler checks is refused
+    /// where the scheduler refuses it. What it accepts and then ignores or misreads is refused as well: `matchLabelKeys`,
+    /// and `minDomains` and the policies where a pod could not have them either.
+    pub fn read(&self, system: Defaults, path: &str) -> Result<Defaults, Vec<FieldError>> {
+        let dot = if path.is_empty() { "" } else { "." };
+        let errors = self.validate(&format!("{path}{dot}"));
+        if !errors.is_empty() {
+            return Err(errors);
+        }
+        Ok(if self.is_list() {
+            Defaults::List(self.default_constraints.clone())
+        } else {
+            system
+        })
+    }
+
+    fn is_list(&self) -> bool {
+        self.defaulting_type.as_deref() == Some(LIST)
+    }
+
+    fn validate(&self, parent: &str) -> Vec<FieldError> {
+        let mut errors = Vec::new();
+        let path = format!("{parent}defaultingType");
+        match self.defaulting_type.as_deref() {
+            None | Some(SYSTEM) if self.default_constraints.is_empty() => {}
+            None | Some(SYSTEM) => errors.push(FieldError::invalid(
+                path,
+                &json!(SYSTEM),
+                "with System there must be no defaultConstraints",
+            )),
+            Some(LIST) => {}
+            Some(other) => errors.push(FieldError::not_supported(
+                path,
+                &json!(other),
+                &[SYSTEM, LIST],
+            )),
+        }
+        let list = &self.default_constraints;
+        for (index, constraint) in list.iter().enumerate() {
+            let path = format!("{parent}defaultConstraints[{index}]");
+            check(constraint, &path, &mut errors);
+            // At the later of two, unlike those of a pod.
+            let same = |earlier: &TopologySpreadConstraint| pair(earlier) == pair(constraint);
+            if list[..index].iter().any(same) {
+                errors.push(FieldError::duplicate(path, &json!(pair(constraint))));
+            }
+        }
+        errors
+    }
+}
+
+fn check(constraint: &TopologySpreadConstraint, path: &str, errors: &mut Vec<FieldError>) {
+    let at = |field: &str| format!("{path}.{field}");
+    if constraint.max_skew <= 0 {
+        let skew = json!(constraint.max_skew);
+        errors.push(FieldError::invalid(
+            at("maxSkew"),
+            &skew,
+            "must be greater than zero",
+        ));
+    }
+    let key = &constraint.topology_key;
+    if key.is_empty() {
+        errors.push(FieldError::required(at("topologyKey"), "can not be empty"));
+    } else {
+        let wrong = names::qualified_name(key);
+        errors.extend(
+            wrong
+                .iter()
+                .map(|why| FieldError::invalid(at("topologyKey"), &json!(key), why)),
+        );
+    }
+    match constraint.when_unsatisfiable.as_str() {
+        DO_NOT_SCHEDULE | SCHEDULE_ANYWAY => {}
+        "" => errors.push(FieldError::required(
+            at("whenUnsatisfiable"),
+            "can not be empty",
+        )),
+        other => errors.push(FieldError::not_supported(
+            at("whenUnsatisfiable"),
+            &json!(other),
+            &[DO_NOT_SCHEDULE, SCHEDULE_ANYWAY],
+        )),
+    }
+    if constraint.label_selector.is_some() {
+        let why = "the selector of a default constraint follows from what selects the pod";
+        errors.push(FieldError::forbidden(at("labelSelector"), why));
+    }
+    if constraint
+        .match_label_keys
+        .iter()
+        .any(|keys| !keys.is_empty())
+    {
+        let why = "has no effect on a default constraint";
+        errors.push(FieldError::forbidden(at("matchLabelKeys"), why));
+    }
+    check_min_domains(constraint, path, errors);
+    check_policies(constraint, path, errors);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn faults(config: serde_json::Value, path: &str) -> Vec<String> {
+        let config: DefaultConstraints = serde_json::from_value(config).unwrap();
+        let errors = config.read(Defaults::fleet(), path).err();
+        errors
+            .into_iter()
+            .flatten()
+            .map(|error| format!("{} {}", error.path, error.kind.as_str()))
+            .collect()
+    }
+
+    #[test]
+    fn every_fault_has_its_path() {
+        let with = |change: serde_json::Value| {
+            let mut constraint =
+                json!({"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "ScheduleAnyway"});
+            for (field, value) in change.as_object().unwrap() {
+                constraint[field] = value.clone();
+            }
+            json!({"defaultingType": "List", "defaultConstraints": [constraint]})
+        };
+        let first = |field: &str| format!("defaultConstraints[0].{field}");
+        let table = [
+            (json!({}), vec![]),
+            (json!({"defaultingType": "System"}), vec![]),
+            (json!({"defaultingType": "List"}), vec![]),
+            (with(json!({})), vec![]),
+            (
+                json!({"defaultingType": "Other"}),
+                vec!["defaultingType FieldValueNotSupported".to_owned()],
+            ),
+            (
+                json!({"defaultConstraints": with(json!({}))["defaultConstraints"]}),
+                vec!["defaultingType FieldValueInvalid".to_owned()],
+            ),
+            (
+                with(json!({"maxSkew": 0})),
+                vec![first("maxSkew FieldValueInvalid")],
+            ),
+            (
+                with(json!({"topologyKey": ""})),
+                vec![first("topologyKey FieldValueRequired")],
+            ),
+            (
+                with(json!({"topologyKey": "a b"})),
+                vec![first("topologyKey FieldValueInvalid")],
+            ),
+            (
+                with(json!({"whenUnsatisfiable": ""})),
+                vec![first("whenUnsatisfiable FieldValueRequired")],
+            ),
+            (
+                with(json!({"whenUnsatisfiable": "Maybe"})),
+                vec![first("whenUnsatisfiable FieldValueNotSupported")],
+            ),
+            (
+                with(json!({"labelSelector": {}})),
+                vec![first("labelSelector FieldValueForbidden")],
+            ),
+            (
+                with(json!({"matchLabelKeys": ["a"]})),
+                vec![first("matchLabelKeys FieldValueForbidden")],
+            ),
+            (
+                with(json!({"minDomains": 2})),
+                vec![first("minDomains FieldValueInvalid")],
+            ),
+            (
+                with(json!({"nodeTaintsPolicy": "Maybe"})),
+                vec![first("nodeTaintsPolicy FieldValueNotSupported")],
+            ),
+        ];
+        for (config, expected) in table {
+            assert_eq!(faults(config.clone(), ""), expected, "{config}");
+        }
+    }
+
+    #[test]
+    fn a_repetition_is_found_at_the_later_one() {
+        let one =
+            json!({"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule"});
+        let mut other = one.clone();
+        other["whenUnsatisfiable"] = json!("ScheduleAnyway");
+        let config = json!({"defaultingType": "List", "defaultConstraints": [one, other, one]});
+        assert_eq!(
+            faults(config, "placement.topologySpread"),
+            ["placement.topologySpread.defaultConstraints[2] FieldValueDuplicate"]
+        );
+    }
+
+    #[test]
+    fn what_is_configured_is_used() {
+        let read = |config: serde_json::Value| {
+            let config: DefaultConstraints = serde_json::from_value(config).unwrap();
+            config.read(Defaults::fleet(), "").unwrap()
+        };
+        assert!(matches!(read(json!({})), Defaults::System(list) if list.len() == 2));
+        let none = json!({"defaultingType": "List"});
+        assert!(matches!(read(none), Defaults::List(list) if list.is_empty()));
+    }
+}

@@ -1,0 +1,296 @@
+//! What other workloads mean for a decision, and what is said of it.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use evenkeel_placement::{
+    capacity::{Replica, Taken},
+    decision::{Asked, Decision, decide, explanation::Answer},
+    fleet::{ClusterView, Resources},
+    reservations::{Copy, Held, Holding, Occupancy, Others},
+};
+use evenkeel_shared::binding::ResourceBindingSpec;
+use serde_json::{Value, json};
+
+fn cluster(name: &str, region: &str, pods: u32) -> ClusterView {
+    let summary = json!({"allocatable": {"pods": pods.to_string()}});
+    ClusterView {
+        name: name.into(),
+        region: region.into(),
+        ready: true,
+        apis: Arc::new([("apps/v1".to_owned(), "Deployment".to_owned())].into()),
+        apis_complete: true,
+        resources: Some(Arc::new(Resources::new(
+            Arc::default(),
+            &serde_json::from_value(summary).unwrap(),
+        ))),
+        ..ClusterView::default()
+    }
+}
+
+fn binding(replicas: i32, placement: &Value) -> ResourceBindingSpec {
+    serde_json::from_value(json!({
+        "resource": {"apiVersion": "apps/v1", "kind": "Deployment", "namespace": "shop", "name": "web"},
+        "replicas": replicas, "placement": placement,
+    }))
+    .unwrap()
+}
+
+fn shares(decision: &Decision) -> Vec<String> {
+    let clusters = decision.clusters.iter();
+    clusters
+        .map(|target| format!("{}={}", target.name, target.replicas))
+        .collect()
+}
+
+fn aggregated() -> Value {
+    json!({"replicaScheduling": {"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Aggregated"}})
+}
+
+fn set(names: &[&str]) -> BTreeSet<Arc<str>> {
+    names.iter().map(|&name| name.into()).collect()
+}
+
+#[test]
+fn room_that_others_were_given_is_not_given_twice() {
+    let fleet = [cluster("a", "eu", 10), cluster("b", "us", 9)];
+    let binding = binding(8, &aggregated());
+    let mut taken = Taken::default();
+    taken.add(&Replica::default(), 6);
+    let others = Others {
+        taken: Arc::new([("a".into(), taken)].into_iter().collect()),
+        ..Others::default()
+    };
+    let alone = decide(Asked::of(&binding), &fleet);
+    assert_eq!(shares(&alone), ["a=8"]);
+    let asked = Asked {
+        others: Some(&others),
+        ..Asked::of(&binding)
+    };
+    assert_eq!(shares(&decide(asked, &fleet)), ["b=8"]);
+}
+
+/// 4708, 1385 of the reference: what was placed in quick succession all went where the last report had seen room.
+#[test]
+fn many_that_are_placed_at_once_share_the_room_that_was_reported() {
+    let room = |used: i64| {
+        let summary =
+            json!({"allocatable": {"pods": "10"}, "allocated": {"pods": used.to_string()}});
+        let summary = serde_json::from_value(summary).unwrap();
+        Arc::new(Resources::new(Arc::default(), &summary))
+    };
+    let mut fleet = ["a", "b", "c"].map(|name| cluster(name, "eu", 10));
+    let mut occupancy = Occupancy::<usize>::default();
+    let mut placed = Vec::<Decision>::new();
+    let mut place = |occupancy: &mut Occupancy<usize>, fleet: &[ClusterView], replicas, now| {
+        occupancy.settle(now, |_| Some(0));
+        let number = placed.len();
+        let held = occupancy.withdraw(&number);
+        let binding = binding(replicas, &aggregated());
+        let others = occupancy.others(&held, "shop", None);
+        let asked = Asked {
+            others: Some(&others),
+            ..Asked::of(&binding)
+        };
+        let decision = decide(asked, fleet);
+        let copies = decision.clusters.iter().map(|target| Copy {
+            cluster: &target.name,
+            replicas: target.replicas.into(),
+            seen: 0,
+        });
+        let holding = Holding {
+            namespace: "shop",
+            groups: None,
+            requirements: None,
+            copies: &copies.collect::<Vec<_>>(),
+        };
+        occupancy.put(&number, held, &holding, now);
+        placed.push(decision.clone());
+        decision
+    };
+    let mut used = [0_i64; 3];
+    for _ in 0..7 {
+        let decision = place(&mut occupancy, &fleet, 4, 0);
+        assert!(decision.scheduled, "{decision:?}");
+        for target in &decision.clusters {
+            let at = fleet.iter().position(|one| one.name == target.name);
+            used[at.unwrap()] += i64::from(target.replicas);
+        }
+    }
+    assert!(used.iter().all(|used| *used <= 10), "{used:?}");
+    let last = place(&mut occupancy, &fleet, 4, 0);
+    assert_eq!((last.scheduled, last.clusters.len()), (false, 0));
+
+    // The agents see the replicas, and then report them: what is counted there is not counted twice.
+    for (number, decision) in placed.iter().enumerate() {
+        let copies = decision.clusters.iter().map(|target| Copy {
+            cluster: &target.name,
+            replicas: target.replicas.into(),
+            seen: target.replicas.into(),
+        });
+        let holding = Holding {
+            namespace: "shop",
+            groups: None,
+            requirements: None,
+            copies: &copies.collect::<Vec<_>>(),
+        };
+        let held = occupancy.withdraw(&number);
+        occupancy.put(&number, held, &holding, 1);
+    }
+    for (cluster, used) in fleet.iter_mut().zip(used) {
+        cluster.resources = Some(room(used));
+    }
+    occupancy.settle(4, |_| Some(4));
+    let others = occupancy.others(&Held::default(), "shop", None);
+    let asked = |replicas, others: &Others| {
+        let binding = binding(replicas, &aggregated());
+        let asked = Asked {
+            others: Some(others),
+            ..Asked::of(&binding)
+        };
+        decide(asked, &fleet).scheduled
+    };
+    assert!(asked(2, &others) && !asked(3, &others), "{others:?}");
+}
+
+type Names = &'static [&'static str];
+
+#[test]
+fn workloads_are_together_or_apart_and_keep_their_places() {
+    let fleet = ["a", "b", "c"].map(|name| cluster(name, "eu", 10));
+    let table: [(&str, Option<Names>, Names, Names, Names); 6] = [
+        ("nobody else", None, &[], &[], &["a", "b", "c"]),
+        ("near", Some(&["b", "c"]), &[], &[], &["b", "c"]),
+        ("nowhere is everybody", Some(&[]), &[], &[], &[]),
+        ("apart", None, &["b"], &[], &["a", "c"]),
+        ("both", Some(&["a", "b"]), &["b"], &[], &["a"]),
+        (
+            "it has one already",
+            Some(&["b"]),
+            &["a"],
+            &["a"],
+            &["a", "b"],
+        ),
+    ];
+    for (name, near, away, current, expected) in table {
+        let mut binding = binding(0, &json!({}));
+        binding.clusters = serde_json::from_value(
+            current
+                .iter()
+                .map(|name| json!({"name": name}))
+                .collect::<Value>(),
+        )
+        .unwrap();
+        let others = Others {
+            near: near.map(set),
+            away: set(away),
+            ..Others::default()
+        };
+        let asked = Asked {
+            others: Some(&others),
+            ..Asked::of(&binding)
+        };
+        let decision = decide(asked, &fleet);
+        let names = decision.clusters.iter().map(|target| target.name.as_str());
+        assert!(names.eq(expected.iter().copied()), "{name}: {decision:?}");
+        if expected.is_empty() {
+            assert!(decision.message.contains("workloadAffinity"), "{name}");
+        }
+    }
+}
+
+/// Who asks how it comes about gets the same decision, and every cluster exactly once in every term.
+#[test]
+fn a_decision_accounts_for_every_cluster() {
+    let mut fleet = vec![
+        cluster("a", "eu", 5),
+        cluster("b", "eu", 0),
+        cluster("c", "us", 5),
+        cluster("d", "us", 5),
+        cluster("e", "asia", 5),
+    ];
+    fleet[4].terminating = true;
+    let spread = json!({"topologySpreadConstraints": [
+        {"maxSkew": 1, "topologyKey": "topology.kubernetes.io/region", "whenUnsatisfiable": "DoNotSchedule"}]});
+    let mut grouped = aggregated();
+    grouped["spreadConstraints"] = json!([{"spreadByField": "cluster", "maxGroups": 2}]);
+    let mut terms = aggregated();
+    terms["clusterAffinities"] = json!([
+        {"affinityName": "small", "clusterNames": ["b"]},
+        {"affinityName": "west", "clusterNames": ["c", "d"]}]);
+    let full = json!({"clusterAffinity": {"clusterNames": ["b"]}, "replicaScheduling": aggregated()["replicaScheduling"]});
+    let table = [
+        (
+            spread,
+            "a Chosen(2), b Full, c Chosen(2), d Spare, e Rejected(Terminating)",
+        ),
+        (
+            grouped,
+            "a Chosen(4), b LeftOut, c Spare, d LeftOut, e Rejected(Terminating)",
+        ),
+        (
+            terms,
+            "a Rejected(Affinity), b Rejected(Affinity), c Chosen(4), d Spare, e Rejected(Terminating)",
+        ),
+        (
+            full,
+            "a Rejected(Affinity), b Full, c Rejected(Affinity), d Rejected(Affinity), e Rejected(Terminating)",
+        ),
+    ];
+    for (placement, expected) in table {
+        let binding = binding(4, &placement);
+        let plain = decide(Asked::of(&binding), &fleet);
+        let asked = Asked {
+            accounted: true,
+            ..Asked::of(&binding)
+        };
+        let mut told = decide(asked, &fleet);
+        let account = told.account.take().expect("it was asked for");
+        assert_eq!(told, plain, "{placement}");
+        for term in &account.terms {
+            assert_eq!(term.clusters.len(), fleet.len(), "{placement}");
+            let taken = term
+                .clusters
+                .iter()
+                .any(|one| matches!(one.answer, Answer::Chosen(_)));
+            assert_eq!(taken, term.refusal.is_none(), "{placement}");
+        }
+        let last = account.terms.last().expect("a term");
+        let said: Vec<_> = last
+            .clusters
+            .iter()
+            .map(|one| format!("{} {:?}", one.cluster, one.answer))
+            .collect();
+        assert_eq!(said.join(", "), expected, "{placement}");
+        if placement.get("topologySpreadConstraints").is_some() {
+            let regions = &last.planned[0];
+            assert_eq!(
+                (regions.skew, regions.minimum, regions.domains.len()),
+                (0, 2, 2)
+            );
+            assert_eq!(last.actual[0].domains[0].count, 0, "nothing runs yet");
+        }
+    }
+}
+
+#[test]
+fn one_line_says_who_was_chosen_and_another_why_others_were_not() {
+    let mut fleet = vec![
+        cluster("a", "eu", 5),
+        cluster("b", "eu", 5),
+        cluster("c", "us", 5),
+    ];
+    fleet[2].terminating = true;
+    let decision = decide(Asked::of(&binding(3, &aggregated())), &fleet);
+    assert_eq!(decision.message, "3 replicas placed in 1 cluster: a (3).");
+    assert_eq!(
+        decision.against(),
+        "Not chosen: 1 cluster(s) is being deleted, 1 cluster(s) were not needed."
+    );
+    let many: Vec<_> = (0..9).map(|n| cluster(&format!("m{n}"), "eu", 1)).collect();
+    let decision = decide(Asked::of(&binding(0, &json!({}))), &many);
+    assert_eq!(
+        decision.message,
+        "Placed in 9 clusters: m0, m1, m2, m3, m4 and 4 more."
+    );
+    assert_eq!(decision.against(), "");
+}

@@ -1,0 +1,413 @@
+//! The binding of a template: what the policy that claims it asks for.
+
+use std::collections::BTreeMap;
+
+use evenkeel_shared::{
+    binding::{
+        BindingSuspension, ObjectReference, ResourceBinding, ResourceBindingSpec,
+        WorkloadAffinityGroups,
+    },
+    placement::{Placement, WorkloadAffinityTerm},
+    policy::{ConflictResolution, PropagationSpec},
+    well_known,
+};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+
+use super::{
+    lazy,
+    template::{Facts, group_of},
+};
+
+/// The policy that claims a template.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Claim {
+    /// Empty for a cluster-wide policy.
+    pub namespace: String,
+    pub name: String,
+    /// Its permanent id.
+    pub id: String,
+    pub spec: PropagationSpec,
+}
+
+/// The settings that a dependency inherits from the workloads that need it. If they differ, the setting that is on wins.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Inherited {
+    pub preserve: bool,
+    pub overwrite: bool,
+}
+
+impl Inherited {
+    pub fn add(&mut self, dependent: &ResourceBindingSpec) {
+        self.preserve |= dependent.preserve_resources_on_deletion == Some(true);
+        self.overwrite |= dependent.conflict_resolution == Some(ConflictResolution::Overwrite);
+    }
+
+    /// Applies the settings to a dependency's binding. A policy of its own decides about conflicts.
+    pub fn apply(self, dependency: &mut ResourceBindingSpec) {
+        if self.preserve {
+            dependency.preserve_resources_on_deletion = Some(true);
+        }
+        if self.overwrite && dependency.placement.is_none() {
+            dependency.conflict_resolution = Some(ConflictResolution::Overwrite);
+        }
+    }
+}
+
+/// All stamps that tell which policy a binding follows; those of another policy have to go.
+const POLICY_LABELS: &[&str] = &[
+    well_known::POLICY_ID_LABEL,
+    well_known::CLUSTER_POLICY_ID_LABEL,
+];
+const POLICY_ANNOTATIONS: &[&str] = &[
+    well_known::POLICY_NAMESPACE_ANNOTATION,
+    well_known::POLICY_NAME_ANNOTATION,
+    well_known::CLUSTER_POLICY_NAME_ANNOTATION,
+    lazy::GENERATION_ANNOTATION,
+    lazy::DIGEST_ANNOTATION,
+];
+
+/// The label of a binding's permanent id: another one for cluster-scoped templates.
+pub fn id_label(namespace: &str) -> &'static str {
+    if namespace.is_empty() {
+        well_known::CLUSTER_BINDING_ID_LABEL
+    } else {
+        well_known::BINDING_ID_LABEL
+    }
+}
+
+/// The finalizer that keeps a binding until its Works are gone.
+pub fn finalizer(namespace: &str) -> &'static str {
+    if namespace.is_empty() {
+        well_known::CLUSTER_BINDING_FINALIZER
+    } else {
+        well_known::BINDING_FINALIZER
+    }
+}
+
+/// The permanent id of a binding; empty when something took its label away.
+pub fn permanent_id(binding: &ResourceBinding) -> &str {
+    label(binding, id_label(binding.namespace()))
+}
+
+fn label<'a>(binding: &'a ResourceBinding, key: &str) -> &'a str {
+    binding
+        .metadata
+        .labels
+        .as_ref()
+        .and_then(|labels| labels.get(key))
+        .map_or("", String::as_str)
+}
+
+/// The policy that a binding follows: its namespace (empty: cluster-wide) and its name.
+pub fn holder(binding: &ResourceBinding) -> Option<(&str, &str)> {
+    let notes = binding.metadata.annotations.as_ref()?;
+    let note = |key: &str| notes.get(key).map(String::as_str);
+    match note(well_known::CLUSTER_POLICY_NAME_ANNOTATION) {
+        Some(name) => Some(("", name)),
+        None => Some((
+            note(well_known::POLICY_NAMESPACE_ANNOTATION)?,
+            note(well_known::POLICY_NAME_ANNOTATION)?,
+        )),
+    }
+}
+
+/// A policy as people know it: `namespace/name`, or the name of a cluster-wide one.
+pub fn full_name((namespace, name): (&str, &str)) -> String {
+    match namespace {
+        "" => name.to_owned(),
+        namespace => format!("{namespace}/{name}"),
+    }
+}
+
+/// Whether a binding is of this template, and not of one of the same kind and name in another group.
+pub fn belongs(binding: &ResourceBinding, template: &Facts) -> bool {
+    let reference = &binding.spec.resource;
+    reference.kind == template.kind
+        && reference.name == template.name
+        && reference.namespace == template.namespace
+        && group_of(&reference.api_version) == group_of(&template.api_version)
+}
+
+/// Whether a binding was made for this very object, and not for one of the same name that was deleted since.
+pub fn is_made_for(binding: &ResourceBinding, template: &Facts) -> bool {
+    let uid = &binding.spec.resource.uid;
+    belongs(binding, template) && (uid.is_empty() || *uid == template.uid)
+}
+
+/// Returns whether a binding is owned by a deleted template of the same name. A binding that was imported without its owner is
+/// not, and the template adopts it.
+pub fn has_former_owner(binding: &ResourceBinding, template: &Facts) -> bool {
+    let mut owners = binding.metadata.owner_references.iter().flatten();
+    owners.any(|owner| owner.kind == template.kind && owner.uid != template.uid)
+}
+
+/// The binding as it is to be, but for its clusters: those of `standing`, if there is one.
+///
+/// What others put on it (labels, annotations, fields that this stage does not own) stays. The permanent id is the uid
+/// of the template that it was made for; it stays when template and binding are restored from elsewhere.
+pub fn wanted(
+    template: &Facts,
+    claim: &Claim,
+    standing: Option<&ResourceBinding>,
+) -> ResourceBinding {
+    let mut binding = standing.cloned().unwrap_or_default();
+    metadata(&mut binding.metadata, template, Some(claim));
+    spec(&mut binding.spec, template, &claim.spec);
+    binding
+}
+
+/// The binding of a template that no policy claims, and that others need where they are.
+pub fn attached(template: &Facts, standing: Option<&ResourceBinding>) -> ResourceBinding {
+    let mut binding = standing.cloned().unwrap_or_default();
+    metadata(&mut binding.metadata, template, None);
+    spec(&mut binding.spec, template, &PropagationSpec::default());
+    binding.spec.placement = None;
+    binding.spec.clusters.clear();
+    binding.spec.graceful_eviction_tasks.clear();
+    binding
+}
+
+/// The binding of a template that was placed, and whose policy decides nothing now: as it was. `claimed`: it is still that
+/// policy's, and no other one may take the template.
+pub fn kept(template: &Facts, standing: &ResourceBinding, claimed: bool) -> ResourceBinding {
+    let mut binding = standing.clone();
+    if !claimed {
+        unclaim(&mut binding.metadata);
+    }
+    own(&mut binding.metadata, template);
+    binding.spec.resource = reference(template);
+    binding
+}
+
+/// Whether a policy has placed it somewhere.
+pub fn is_placed(binding: &ResourceBinding) -> bool {
+    let spec = &binding.spec;
+    !spec.clusters.is_empty() || !spec.graceful_eviction_tasks.is_empty()
+}
+
+/// Takes the marks of its policy off, so that another one may claim the template.
+fn unclaim(metadata: &mut ObjectMeta) {
+    if let Some(labels) = &mut metadata.labels {
+        labels.retain(|key, _| !POLICY_LABELS.contains(&key.as_str()));
+    }
+    let notes = metadata.annotations.take().map(|mut notes| {
+        notes.retain(|key, _| !POLICY_ANNOTATIONS.contains(&key.as_str()));
+        notes
+    });
+    // Nothing is written as nothing, and is read back so.
+    metadata.annotations = notes.filter(|notes| !notes.is_empty());
+}
+
+fn metadata(metadata: &mut ObjectMeta, template: &Facts, claim: Option<&Claim>) {
+    unclaim(metadata);
+    own(metadata, template);
+    let Some(claim) = claim else {
+        return;
+    };
+    let (policy_id, names) = if claim.namespace.is_empty() {
+        let name = (well_known::CLUSTER_POLICY_NAME_ANNOTATION, &claim.name);
+        (well_known::CLUSTER_POLICY_ID_LABEL, vec![name])
+    } else {
+        let names = vec![
+            (well_known::POLICY_NAMESPACE_ANNOTATION, &claim.namespace),
+            (well_known::POLICY_NAME_ANNOTATION, &claim.name),
+        ];
+        (well_known::POLICY_ID_LABEL, names)
+    };
+    let labels = metadata.labels.get_or_insert_default();
+    labels.insert(policy_id.to_owned(), claim.id.clone());
+    let annotations = metadata.annotations.get_or_insert_default();
+    annotations.extend(
+        names
+            .into_iter()
+            .map(|(key, name)| (key.to_owned(), name.clone())),
+    );
+    if lazy::is_lazy(claim) {
+        let generation = template.generation.to_string();
+        annotations.insert(lazy::GENERATION_ANNOTATION.to_owned(), generation);
+    }
+}
+
+/// What every binding of a template has, whoever claims it.
+fn own(metadata: &mut ObjectMeta, template: &Facts) {
+    metadata.namespace = (!template.namespace.is_empty()).then(|| template.namespace.clone());
+    metadata
+        .labels
+        .get_or_insert_default()
+        .entry(id_label(&template.namespace).to_owned())
+        .or_insert_with(|| template.uid.clone());
+    let finalizers = metadata.finalizers.get_or_insert_default();
+    let finalizer = finalizer(&template.namespace);
+    if !finalizers.iter().any(|name| name == finalizer) {
+        finalizers.push(finalizer.to_owned());
+    }
+    metadata.owner_references = Some(vec![OwnerReference {
+        api_version: template.api_version.clone(),
+        kind: template.kind.clone(),
+        name: template.name.clone(),
+        uid: template.uid.clone(),
+        controller: Some(true),
+        block_owner_deletion: Some(true),
+    }]);
+}
+
+/// The resourceVersion of a template changes with its status, which comes from here: it would never come to rest.
+fn reference(template: &Facts) -> ObjectReference {
+    ObjectReference {
+        api_version: template.api_version.clone(),
+        kind: template.kind.clone(),
+        namespace: template.namespace.clone(),
+        name: template.name.clone(),
+        uid: template.uid.clone(),
+        resource_version: String::new(),
+    }
+}
+
+/// The groups that a template belongs to by its labels: `key=value` each. A template without the label is in none.
+pub fn groups(template: &Facts, placement: &Placement) -> Option<WorkloadAffinityGroups> {
+    let wanted = placement.workload_affinity.as_ref()?;
+    let group = |term: &Option<WorkloadAffinityTerm>| {
+        let key = &term.as_ref()?.group_by_label_key;
+        let value = template.labels.get(key)?;
+        Some(format!("{key}={value}"))
+    };
+    let groups = WorkloadAffinityGroups {
+        affinity_group: group(&wanted.affinity).unwrap_or_default(),
+        anti_affinity_group: group(&wanted.anti_affinity).unwrap_or_default(),
+    };
+    (groups != WorkloadAffinityGroups::default()).then_some(groups)
+}
+
+fn spec(spec: &mut ResourceBindingSpec, template: &Facts, policy: &PropagationSpec) {
+    spec.resource = reference(template);
+    spec.replicas = template.replicas.unwrap_or_default();
+    spec.replica_requirements.clone_from(&template.requirements);
+    spec.placement = Some(policy.placement.clone());
+    spec.workload_affinity_groups = groups(template, &policy.placement);
+    spec.propagate_deps = policy.propagate_deps;
+    spec.scheduler_name = if policy.scheduler_name.is_empty() {
+        well_known::DEFAULT_SCHEDULER.to_owned()
+    } else {
+        policy.scheduler_name.clone()
+    };
+    spec.failover.clone_from(&policy.failover);
+    spec.conflict_resolution = Some(
+        policy
+            .conflict_resolution
+            .clone()
+            .unwrap_or(ConflictResolution::Abort),
+    );
+    spec.preserve_resources_on_deletion = policy.preserve_resources_on_deletion;
+    // Suspension of scheduling is set on the binding itself; that of dispatching comes from the policy.
+    let scheduling = spec
+        .suspension
+        .as_ref()
+        .and_then(|suspension| suspension.scheduling);
+    let suspension = BindingSuspension {
+        dispatching: policy
+            .suspension
+            .as_ref()
+            .and_then(|suspension| suspension.dispatching),
+        dispatching_on_clusters: policy
+            .suspension
+            .as_ref()
+            .and_then(|suspension| suspension.dispatching_on_clusters.clone()),
+        scheduling,
+    };
+    spec.suspension = (suspension != BindingSuspension::default()).then_some(suspension);
+}
+
+/// On a binding: the affinity term that its clusters were chosen by. It is written with them: the status that shows it
+/// comes later, and a decision in between would take the clusters back to the term before.
+const AFFINITY_ANNOTATION: &str = "placement.evenkeel.io/affinity";
+
+/// The affinity term that a binding's clusters were chosen by; empty when there is none.
+pub fn affinity_in_use(binding: &ResourceBinding) -> &str {
+    let notes = binding.metadata.annotations.as_ref();
+    let noted = notes.and_then(|notes| notes.get(AFFINITY_ANNOTATION));
+    let status = binding.status.as_ref();
+    noted
+        .or(status.map(|status| &status.scheduler_observed_affinity_name))
+        .map_or("", String::as_str)
+}
+
+/// Notes the affinity term by which its clusters were chosen; empty: none.
+pub fn chosen_by(binding: &mut ResourceBinding, affinity: &str) {
+    let affinity = (!affinity.is_empty()).then(|| affinity.to_owned());
+    annotate(binding, AFFINITY_ANNOTATION, affinity);
+}
+
+/// Calls [`lazy::defer`] with the template's generation alone.
+#[deprecated = "use `lazy::defer`, which sees every edit of the template"]
+pub fn defer(claim: &mut Claim, template: &Facts, standing: &ResourceBinding) {
+    if holder(standing) == Some((&claim.namespace, &claim.name)) {
+        lazy::defer(claim, None, template, standing);
+    }
+}
+
+/// Returns an annotation of a binding.
+pub fn annotation<'a>(binding: &'a ResourceBinding, key: &str) -> Option<&'a str> {
+    let annotations = binding.metadata.annotations.as_ref()?;
+    annotations.get(key).map(String::as_str)
+}
+
+/// Sets or removes an annotation of a binding.
+pub fn annotate(binding: &mut ResourceBinding, key: &str, value: Option<String>) {
+    let mut annotations = binding.metadata.annotations.take().unwrap_or_default();
+    match value {
+        Some(value) => annotations.insert(key.to_owned(), value),
+        None => annotations.remove(key),
+    };
+    // The store drops an empty map, and the binding must equal what is read back.
+    binding.metadata.annotations = (!annotations.is_empty()).then_some(annotations);
+}
+
+/// Whether somebody asks for a decision from scratch that has not been made yet.
+pub fn is_fresh_asked(binding: &ResourceBinding) -> bool {
+    let asked = binding.spec.reschedule_triggered_at.as_ref();
+    asked.is_some_and(|asked| {
+        let made = binding.metadata.annotations.as_ref();
+        let made = made.and_then(|notes| notes.get(well_known::RESCHEDULED_ANNOTATION));
+        made != Some(&asked.0.to_string())
+    })
+}
+
+/// Notes that a decision was made, from scratch if that was asked for.
+pub fn decided(binding: &mut ResourceBinding) {
+    if let Some(asked) = &binding.spec.reschedule_triggered_at {
+        let asked = asked.0.to_string();
+        let notes = binding.metadata.annotations.get_or_insert_default();
+        notes.insert(well_known::RESCHEDULED_ANNOTATION.to_owned(), asked);
+    }
+}
+
+/// Whether delivery to a cluster is held.
+pub fn is_suspended(spec: &ResourceBindingSpec, cluster: &str) -> bool {
+    spec.suspension.as_ref().is_some_and(|suspension| {
+        suspension.dispatching == Some(true)
+            || suspension
+                .dispatching_on_clusters
+                .as_ref()
+                .is_some_and(|clusters| clusters.cluster_names.iter().any(|name| name == cluster))
+    })
+}
+
+/// The annotations by which a Work and its manifest name their binding.
+pub fn references(namespace: &str, name: &str) -> BTreeMap<String, String> {
+    if namespace.is_empty() {
+        [(well_known::CLUSTER_BINDING_NAME_ANNOTATION, name)]
+            .map(owned)
+            .into()
+    } else {
+        [
+            (well_known::BINDING_NAMESPACE_ANNOTATION, namespace),
+            (well_known::BINDING_NAME_ANNOTATION, name),
+        ]
+        .map(owned)
+        .into()
+    }
+}
+
+fn owned((key, value): (&str, &str)) -> (String, String) {
+    (key.to_owned(), value.to_owned())
+}

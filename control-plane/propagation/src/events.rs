@@ -1,0 +1,97 @@
+//! What people are told of a decision: one event when it changes, and not one with every look.
+
+use evenkeel_placement::decision::Decision;
+use evenkeel_shared::{binding::ResourceBindingStatus, condition, well_known};
+
+use super::status::Problems;
+
+/// Of a decision that was made. The words are the reference's.
+pub const SUCCEEDED: &str = "ScheduleBindingSucceed";
+/// Of one that could not be made.
+pub const FAILED: &str = "ScheduleBindingFailed";
+
+/// The longest message of an event, in characters.
+const LONGEST: usize = 1024;
+
+/// One thing to tell.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct News {
+    pub scheduled: bool,
+    pub message: String,
+}
+
+impl News {
+    /// In CamelCase.
+    pub fn reason(&self) -> &'static str {
+        if self.scheduled { SUCCEEDED } else { FAILED }
+    }
+}
+
+/// What is new in a decision against what the binding said before: another placement, or another reason why there is
+/// none. The numbers of a failure change with every cluster that comes or goes, and are in the condition.
+pub fn of(before: Option<&ResourceBindingStatus>, decision: &Decision) -> Option<News> {
+    let said = before.and_then(|status| condition::find(&status.conditions, well_known::SCHEDULED));
+    let is_known = said.is_some_and(|said| {
+        let same = said.reason == decision.reason;
+        same && (!decision.scheduled || said.message == decision.message)
+    });
+    if is_known {
+        return None;
+    }
+    let mut message = decision.message.clone();
+    let against = decision.against();
+    if decision.scheduled && !against.is_empty() {
+        message = format!("{message} {against}");
+    }
+    Some(News {
+        scheduled: decision.scheduled,
+        message: message.chars().take(LONGEST).collect(),
+    })
+}
+
+/// An event on a template, and on its binding if it has one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Notice {
+    /// In CamelCase.
+    pub reason: &'static str,
+    pub message: String,
+    /// `Warning`, or else `Normal`.
+    pub warning: bool,
+}
+
+impl Notice {
+    pub fn warning(reason: &'static str, message: &str) -> Self {
+        Self {
+            reason,
+            message: message.chars().take(LONGEST).collect(),
+            warning: true,
+        }
+    }
+
+    pub fn normal(reason: &'static str, message: &str) -> Self {
+        Self {
+            warning: false,
+            ..Self::warning(reason, message)
+        }
+    }
+}
+
+/// Returns the warnings about problems that the binding's status did not show before.
+pub fn notices(
+    before: Option<&ResourceBindingStatus>,
+    after: &ResourceBindingStatus,
+    problems: &Problems,
+) -> Vec<Notice> {
+    let message = |status: &ResourceBindingStatus, type_: &str| {
+        condition::find(&status.conditions, type_).map(|found| found.message.clone())
+    };
+    let changed = |type_: &str| {
+        let after = message(after, type_)?;
+        (before.and_then(|before| message(before, type_)).as_ref() != Some(&after)).then_some(after)
+    };
+    let failed = changed(well_known::FULLY_APPLIED).filter(|_| problems.has_failure);
+    let failed = failed.map(|message| Notice::warning("ApplyFailed", &message));
+    let degraded =
+        changed(well_known::DEGRADED).map(|message| Notice::warning("PodsNotRunning", &message));
+    failed.into_iter().chain(degraded).collect()
+}

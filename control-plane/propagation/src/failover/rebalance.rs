@@ -1,0 +1,370 @@
+//! Moving replicas when those that run are not spread as the constraints of their policy want it.
+//!
+//! 1. Only what is at rest is looked at: every copy well, nothing on the move, the placement as decided.
+//! 2. The constraints have to be violated for a while.
+//! 3. Few replicas move at a time. The clusters that gain get theirs first; the others give theirs up when these are well.
+//! 4. Anything else that happens to the placement meanwhile calls the move off, and so does the deletion of a target.
+//! 5. The next move begins only if the last one made it better. If not, or if no move is known that would, it stays as it
+//!    is until the template or the nodes of the fleet change: it cannot go back and forth.
+//!
+//! What is remembered is kept on the binding, so that a restart of the control plane neither forgets nor repeats any.
+
+use std::collections::BTreeMap;
+
+use evenkeel_placement::decision::balance::{Balance, Excess, Violation};
+use evenkeel_shared::{
+    binding::{ResourceBinding, TargetCluster},
+    condition,
+    placement::Rebalance,
+};
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Gate, SPREAD_REASON, Situation,
+    eviction::{Move, Moved, Stage, What},
+    observed::Scene,
+};
+
+/// On a binding: what is remembered, as JSON.
+pub const ANNOTATION: &str = "placement.evenkeel.io/rebalance";
+
+/// Replicas by cluster.
+type Shares = BTreeMap<String, i32>;
+
+/// What is remembered of a binding.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Memory {
+    /// Since when the constraints are violated, or since the last move.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    since: Option<Timestamp>,
+    /// The move that is under way.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    moving: Option<Moving>,
+    /// What has to be undercut before anything moves again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tried: Option<Tried>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Moving {
+    begun: Timestamp,
+    from: Shares,
+    to: Shares,
+    tried: Tried,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Tried {
+    excess: Excess,
+    /// The cells of the fleet and the template that it was tried with.
+    cells: u64,
+    generation: i64,
+}
+
+fn shares(clusters: &[TargetCluster]) -> Shares {
+    let shares = clusters.iter();
+    shares
+        .map(|target| (target.name.clone(), target.replicas))
+        .collect()
+}
+
+fn targets(shares: &Shares) -> Vec<TargetCluster> {
+    let given = shares.iter().filter(|(_, replicas)| **replicas > 0);
+    given
+        .map(|(name, &replicas)| TargetCluster {
+            name: name.clone(),
+            replicas,
+            ..TargetCluster::default()
+        })
+        .collect()
+}
+
+impl Moving {
+    /// Those that gain have theirs already, and the others have not given theirs up.
+    fn surge(&self) -> Shares {
+        let mut all = self.from.clone();
+        for (name, &replicas) in &self.to {
+            let share = all.entry(name.clone()).or_default();
+            *share = replicas.max(*share);
+        }
+        all
+    }
+
+    fn gaining(&self) -> impl Iterator<Item = &str> {
+        let has = |name: &String| self.from.get(name).copied().unwrap_or(0);
+        let gaining = self.to.iter();
+        gaining
+            .filter(move |(name, replicas)| **replicas > has(name))
+            .map(|(name, _)| name.as_str())
+    }
+
+    fn giving(&self) -> String {
+        let gets = |name: &String| self.to.get(name).copied().unwrap_or(0);
+        let giving = self.from.iter();
+        let names: Vec<&str> = giving
+            .filter(|(name, replicas)| **replicas > gets(name))
+            .map(|(name, _)| name.as_str())
+            .collect();
+        names.join(", ")
+    }
+
+    fn told(&self, stage: Stage, message: String) -> Move {
+        Move {
+            cluster: self.giving(),
+            what: What::Rebalance(stage),
+            reason: SPREAD_REASON.to_owned(),
+            message,
+        }
+    }
+}
+
+impl Memory {
+    /// What a binding says; nothing, if that cannot be read.
+    pub fn read(binding: &ResourceBinding) -> Self {
+        let notes = binding.metadata.annotations.as_ref();
+        notes
+            .and_then(|notes| notes.get(ANNOTATION))
+            .and_then(|text| serde_json::from_str(text).ok())
+            .unwrap_or_default()
+    }
+
+    fn write(&self, binding: &mut ResourceBinding) {
+        let notes = &mut binding.metadata.annotations;
+        if *self != Self::default() {
+            if let Ok(text) = serde_json::to_string(self) {
+                let notes = notes.get_or_insert_default();
+                notes.insert(ANNOTATION.to_owned(), text);
+            }
+        } else if let Some(all) = notes {
+            all.remove(ANNOTATION);
+            // Nothing is written as nothing, and is read back so.
+            if all.is_empty() {
+                *notes = None;
+            }
+        }
+    }
+
+    /// What is from the future begins now: the clock was set back.
+    fn no_later(&mut self, now: Timestamp) {
+        self.since = self.since.map(|since| since.min(now));
+        if let Some(moving) = &mut self.moving {
+            moving.begun = moving.begun.min(now);
+        }
+    }
+
+    /// Takes back what a move has added, so that everything else is decided as if there was none.
+    pub fn set_aside(&self, binding: &mut ResourceBinding) {
+        if let Some(moving) = &self.moving {
+            binding.spec.clusters = targets(&moving.from);
+        }
+    }
+}
+
+/// Forgets everything, and takes back what a move has added: nobody asks for a spread any more.
+pub fn call_off(binding: &mut ResourceBinding) {
+    Memory::read(binding).set_aside(binding);
+    Memory::default().write(binding);
+}
+
+/// Whether a move is under way.
+pub fn moves(binding: &ResourceBinding) -> bool {
+    Memory::read(binding).moving.is_some()
+}
+
+/// How many replicas move at a time.
+fn few(replicas: i32) -> u64 {
+    u64::try_from(replicas / 10).unwrap_or(0).clamp(1, 20)
+}
+
+/// What rebalancing makes of a decision. The binding has the clusters of before, without what a move has added.
+pub fn decide(
+    binding: &mut ResourceBinding,
+    mut memory: Memory,
+    mut moved: Moved,
+    asked_anew: bool,
+    scene: Scene<'_>,
+    situation: Situation,
+    balance: impl Fn(&ResourceBinding, u64) -> Balance,
+) -> Moved {
+    let wanted = binding.spec.placement.as_ref().is_some_and(|placement| {
+        let spreads = !placement.topology_spread_constraints.is_empty()
+            || placement.inherit_topology_spread_constraints;
+        spreads && placement.rebalance != Some(Rebalance::Never)
+    });
+    let settling = situation.rules.rebalance.filter(|_| wanted);
+    let at_rest = !asked_anew
+        && moved.begun == 0
+        && moved.decision.scheduled
+        && moved.decision.clusters == binding.spec.clusters
+        && binding.spec.graceful_eviction_tasks.is_empty();
+    memory.no_later(condition::whole_second(scene.now));
+    if let Some(moving) = memory.moving.take() {
+        let stays = |name: &str| scene.cluster(name).is_some_and(|view| !view.terminating);
+        if settling.is_none() || !at_rest || !moving.to.keys().all(|name| stays(name)) {
+            let why = "the placement changed meanwhile".to_owned();
+            moved.moves.push(moving.told(Stage::CalledOff, why));
+            memory = Memory::default();
+        } else {
+            go_on(&mut memory, moving, &mut moved, scene, situation);
+        }
+    } else if let Some(settling) = settling {
+        let mut names = binding.spec.clusters.iter().map(|target| &*target.name);
+        if at_rest && names.all(|name| scene.is_well(name)) {
+            let look = |few| balance(binding, few);
+            begin(
+                &mut memory,
+                &mut moved,
+                binding,
+                settling,
+                scene,
+                situation,
+                look,
+            );
+        }
+    } else {
+        memory = Memory::default();
+    }
+    // What these report counts from then on, and nothing else may happen to look again for.
+    let waited_for = moved
+        .decision
+        .clusters
+        .iter()
+        .filter(|_| settling.is_some());
+    let left = waited_for.filter_map(|target| scene.returned.left(&target.name));
+    if let Some(left) = left.min() {
+        moved.after(left);
+    }
+    memory.write(binding);
+    moved
+}
+
+/// A move that is under way ends when all that was added is well, or when its time is over.
+fn go_on(
+    memory: &mut Memory,
+    moving: Moving,
+    moved: &mut Moved,
+    scene: Scene<'_>,
+    situation: Situation,
+) {
+    let passed = scene.now.as_second() - moving.begun.as_second();
+    let left = situation.rules.timeout - passed.max(0);
+    // Nothing is taken away while nobody knows what is alive.
+    let is_shut = matches!(situation.gate, Gate::Braked | Gate::Settling);
+    if !is_shut && moving.gaining().all(|name| scene.is_well(name)) {
+        moved.decision.clusters = targets(&moving.to);
+        let message = "all that was added is healthy".to_owned();
+        moved.moves.push(moving.told(Stage::Done, message));
+        memory.since = Some(condition::whole_second(scene.now));
+        memory.tried = Some(moving.tried);
+    } else if !is_shut && left <= 0 {
+        let message = "what was added did not become healthy in time".to_owned();
+        moved.moves.push(moving.told(Stage::CalledOff, message));
+        memory.since = None;
+        memory.tried = Some(Tried {
+            excess: Excess::default(),
+            ..moving.tried
+        });
+    } else {
+        moved.decision.clusters = targets(&moving.surge());
+        moved.gated |= is_shut;
+        if left > 0 {
+            moved.after(left);
+        }
+        memory.moving = Some(moving);
+    }
+}
+
+/// Looks at the spread, and begins to move when it is time.
+fn begin(
+    memory: &mut Memory,
+    moved: &mut Moved,
+    binding: &ResourceBinding,
+    settling: i64,
+    scene: Scene<'_>,
+    situation: Situation,
+    balance: impl Fn(u64) -> Balance,
+) {
+    let violation = match balance(0) {
+        Balance::Violated(violation) => violation,
+        Balance::Kept => {
+            *memory = Memory::default();
+            return;
+        }
+        // Right after a move, as a rule. What was tried is not forgotten over it.
+        Balance::Unknown => return,
+    };
+    let Violation { excess, cells, .. } = violation;
+    let tried = Tried {
+        excess,
+        cells,
+        generation: scene.generation,
+    };
+    let in_vain = |before: &Tried| {
+        let same = (before.cells, before.generation) == (tried.cells, tried.generation);
+        same && before.excess <= tried.excess
+    };
+    if memory.tried.as_ref().is_some_and(in_vain) {
+        // Just after a move its agents may not have told yet where the pods are.
+        if let Some(since) = memory.since {
+            let left = settling - (scene.now.as_second() - since.as_second()).max(0);
+            if left > 0 {
+                moved.after(left);
+            } else {
+                memory.since = None;
+                let why = "the last move did not make it better";
+                moved.moves.push(held(binding, &violation, why));
+            }
+        }
+        return;
+    }
+    let since = memory
+        .since
+        .get_or_insert_with(|| condition::whole_second(scene.now));
+    let left = settling - (scene.now.as_second() - since.as_second()).max(0);
+    if left > 0 {
+        moved.after(left);
+        return;
+    }
+    if situation.gate != Gate::Open {
+        moved.gated = true;
+        return;
+    }
+    let better = match balance(few(binding.spec.replicas)) {
+        Balance::Violated(Violation { better, .. }) => better,
+        Balance::Unknown | Balance::Kept => return,
+    };
+    let Some(better) = better else {
+        let why = "no move is known that makes it better";
+        moved.moves.push(held(binding, &violation, why));
+        memory.since = None;
+        memory.tried = Some(tried);
+        return;
+    };
+    let moving = Moving {
+        begun: condition::whole_second(scene.now),
+        from: shares(&binding.spec.clusters),
+        to: shares(&better),
+        tried,
+    };
+    moved.decision.clusters = targets(&moving.surge());
+    moved
+        .moves
+        .push(moving.told(Stage::Begun, violation.message));
+    moved.begun += 1;
+    moved.after(situation.rules.timeout);
+    memory.moving = Some(moving);
+}
+
+/// Told once: it stays as it is until the template or the nodes change.
+fn held(binding: &ResourceBinding, violation: &Violation, why: &str) -> Move {
+    let names = binding.spec.clusters.iter();
+    let names: Vec<&str> = names.map(|target| target.name.as_str()).collect();
+    Move {
+        cluster: names.join(", "),
+        what: What::Rebalance(Stage::Held),
+        reason: SPREAD_REASON.to_owned(),
+        message: format!("{}; {why}", violation.message),
+    }
+}

@@ -1,0 +1,258 @@
+//! Who has to leave a cluster, and why.
+
+use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
+
+use evenkeel_placement::fleet::ClusterView;
+use evenkeel_shared::{
+    binding::ResourceBindingSpec, policy::PurgeMode, taint, taint::Eviction, well_known,
+};
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{Taint, Toleration};
+
+use super::{Rules, TAINT_PRODUCER, TAINT_REASON, observed::Scene};
+
+/// One copy that has to leave.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Due {
+    pub cluster: String,
+    /// In CamelCase.
+    pub reason: &'static str,
+    /// For people.
+    pub message: String,
+    pub producer: &'static str,
+    pub purge: PurgeMode,
+    /// How long the old copy is kept at most, in seconds, where the policy says so.
+    pub grace: Option<i32>,
+    /// Labels for the new copy.
+    pub state: BTreeMap<String, String>,
+    /// It leaves even if nothing takes its place beyond the copies that are there.
+    pub regardless: bool,
+}
+
+/// What is due, and in how many seconds something else will be.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Dues {
+    pub now: Vec<Due>,
+    pub next: Option<i64>,
+}
+
+impl Dues {
+    pub(super) fn after(&mut self, seconds: i64) {
+        self.next = Some(self.next.map_or(seconds, |next| next.min(seconds)));
+    }
+}
+
+/// The tolerations of a placement, and, behind them, those that hold where it does not speak of clusters that are not
+/// Ready.
+pub fn tolerations(spec: &ResourceBindingSpec, rules: Rules) -> Vec<Toleration> {
+    let given = spec.placement.as_ref();
+    let mut all = given.map_or_else(Vec::new, |given| given.cluster_tolerations.clone());
+    for key in [well_known::TAINT_NOT_READY, well_known::TAINT_UNREACHABLE] {
+        all.push(Toleration {
+            key: Some(key.to_owned()),
+            operator: Some("Exists".to_owned()),
+            effect: Some(well_known::NO_EXECUTE.to_owned()),
+            toleration_seconds: Some(rules.toleration),
+            ..Toleration::default()
+        });
+    }
+    all
+}
+
+/// The clusters that may get a new copy: not those that would drive it away again at once. Everything else that keeps one
+/// away is for placement to say.
+pub fn lasting<'a>(
+    spec: &ResourceBindingSpec,
+    fleet: &'a [Arc<ClusterView>],
+    rules: Rules,
+    now: Timestamp,
+) -> Cow<'a, [Arc<ClusterView>]> {
+    let evicts = |view: &ClusterView| {
+        let mut taints = view.taints.iter();
+        taints.any(|taint| taint.effect == well_known::NO_EXECUTE)
+    };
+    if !rules.enabled || !fleet.iter().any(|view| evicts(view)) {
+        return Cow::Borrowed(fleet);
+    }
+    let tolerations = tolerations(spec, rules);
+    let stays = |view: &&Arc<ClusterView>| {
+        let has_it = spec.clusters.iter().any(|one| one.name == view.name);
+        has_it || !evicts(view) || taint::eviction(&view.taints, &tolerations, now) != Eviction::Now
+    };
+    fleet.iter().filter(stays).cloned().collect()
+}
+
+/// Which copy is first where one takes the place of another: the new one, unless the policy purges directly.
+pub fn purge_mode(spec: &ResourceBindingSpec) -> PurgeMode {
+    let failover = spec.failover.as_ref();
+    let cluster = failover.and_then(|failover| failover.cluster.as_ref());
+    cluster
+        .and_then(|cluster| cluster.purge_mode.clone())
+        .unwrap_or(PurgeMode::Gracefully)
+}
+
+/// The copies that the taints of their clusters drive away.
+pub fn by_taints(spec: &ResourceBindingSpec, scene: Scene<'_>, rules: Rules) -> Dues {
+    let mut dues = Dues::default();
+    let mut tolerated = None;
+    for target in &spec.clusters {
+        let Some(view) = scene.cluster(&target.name) else {
+            continue;
+        };
+        let evicts = |taint: &&Taint| taint.effect == well_known::NO_EXECUTE;
+        if view.terminating || !view.taints.iter().any(|taint| evicts(&taint)) {
+            continue;
+        }
+        let tolerations = tolerated.get_or_insert_with(|| tolerations(spec, rules));
+        match taint::eviction(&view.taints, tolerations, scene.now) {
+            Eviction::Never => {}
+            Eviction::After(seconds) => dues.after(seconds),
+            Eviction::Now => {
+                let taints = view.taints.iter().filter(evicts);
+                let named: Vec<String> = taints.clone().map(shown).collect();
+                // A person, or a policy of taints, wants it empty; of a cluster that is only not Ready nobody knows.
+                let given = spec.placement.as_ref();
+                let given = given.map_or(&[][..], |given| &given.cluster_tolerations);
+                let regardless = taints
+                    .filter(|taint| {
+                        ![well_known::TAINT_NOT_READY, well_known::TAINT_UNREACHABLE]
+                            .contains(&taint.key.as_str())
+                    })
+                    .any(|taint| {
+                        let one = std::slice::from_ref(taint);
+                        taint::eviction(one, given, scene.now) == Eviction::Now
+                    });
+                dues.now.push(Due {
+                    cluster: target.name.clone(),
+                    reason: TAINT_REASON,
+                    message: format!("not tolerated, or no longer: {}", named.join(", ")),
+                    producer: TAINT_PRODUCER,
+                    purge: purge_mode(spec),
+                    grace: None,
+                    state: BTreeMap::new(),
+                    regardless,
+                });
+            }
+        }
+    }
+    dues
+}
+
+fn shown(taint: &Taint) -> String {
+    let value = taint.value.as_deref().unwrap_or_default();
+    let equals = if value.is_empty() { "" } else { "=" };
+    format!("{}{equals}{value}:{}", taint.key, taint.effect)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+    use serde_json::json;
+
+    use super::*;
+    use crate::failover::observed::Returned;
+
+    #[test]
+    fn taints_drive_away_what_does_not_tolerate_them() {
+        let now: jiff::Timestamp = "2026-01-02T03:10:00Z".parse().unwrap();
+        let taint = |key: &str, ago: i64| Taint {
+            key: key.into(),
+            effect: well_known::NO_EXECUTE.into(),
+            value: None,
+            time_added: Some(Time(now - jiff::SignedDuration::from_secs(ago))),
+        };
+        let unreachable = well_known::TAINT_UNREACHABLE;
+        let for_ = |seconds: i64| json!([{"key": unreachable, "operator": "Exists", "tolerationSeconds": seconds}]);
+        let always = json!([{"key": unreachable, "operator": "Exists"}]);
+        let table = [
+            ("no taint", vec![], json!([]), (0, None), false),
+            (
+                "not Ready for a while",
+                vec![taint(unreachable, 100)],
+                json!([]),
+                (0, Some(200)),
+                false,
+            ),
+            (
+                "not Ready for long",
+                vec![taint(unreachable, 300)],
+                json!([]),
+                (1, None),
+                false,
+            ),
+            (
+                "for long, and tolerated for longer",
+                vec![taint(unreachable, 300)],
+                for_(600),
+                (0, Some(300)),
+                false,
+            ),
+            (
+                "for a while, and not tolerated",
+                vec![taint(unreachable, 1)],
+                for_(0),
+                (1, None),
+                false,
+            ),
+            (
+                "tolerated for good",
+                vec![taint(unreachable, 9000)],
+                always.clone(),
+                (0, None),
+                false,
+            ),
+            (
+                "a person's taint",
+                vec![taint("drain", 0)],
+                json!([]),
+                (1, None),
+                true,
+            ),
+            (
+                "both",
+                vec![taint(unreachable, 0), taint("drain", 0)],
+                always,
+                (1, None),
+                true,
+            ),
+            (
+                "not Ready for long, and a person's taint that is tolerated",
+                vec![taint(unreachable, 300), taint("drain", 0)],
+                json!([{"key": "drain", "operator": "Exists"}]),
+                (1, None),
+                false,
+            ),
+        ];
+        for (name, taints, tolerations, (count, next), regardless) in table {
+            let fleet = [Arc::new(ClusterView {
+                name: "a".into(),
+                taints,
+                ..ClusterView::default()
+            })];
+            let spec: ResourceBindingSpec = serde_json::from_value(json!({
+                "clusters": [{"name": "a", "replicas": 2}, {"name": "gone", "replicas": 2}],
+                "placement": {"clusterTolerations": tolerations},
+            }))
+            .unwrap();
+            let works = BTreeMap::new();
+            let returned = Returned::default();
+            let behind = BTreeSet::new();
+            let scene = Scene {
+                works: &works,
+                fleet: &fleet,
+                returned: &returned,
+                behind: &behind,
+                generation: 1,
+                now,
+            };
+            let dues = by_taints(&spec, scene, Rules::default());
+            assert_eq!((dues.now.len(), dues.next), (count, next), "{name}");
+            assert!(
+                dues.now.iter().all(|due| due.regardless == regardless),
+                "{name}"
+            );
+        }
+    }
+}

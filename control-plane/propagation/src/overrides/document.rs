@@ -1,0 +1,43 @@
+//! Documents inside text fields: a configuration in a ConfigMap, as JSON or YAML.
+
+use evenkeel_shared::{
+    json::parse::{Untrusted, untrusted},
+    overrides::FieldOverrider,
+};
+use serde_json::Value;
+
+use super::{
+    Fault, operation,
+    patch::{self, PatchError},
+};
+
+/// Patches the document in a text field. With neither JSON nor YAML operations the field stays as it is.
+pub fn apply(object: &mut Value, overrider: &FieldOverrider) -> Result<(), Fault> {
+    let path = &overrider.field_path;
+    patch::check_pointer(path)?;
+    let place = object.pointer_mut(path);
+    let place = place.ok_or_else(|| PatchError::Missing(path.clone()))?;
+    let text = place.as_str().ok_or_else(|| Fault::NotText(path.clone()))?;
+    let unreadable = |error: String| Fault::Document(path.clone(), error);
+    let (mut document, operations): (Value, _) = if !overrider.json.is_empty() {
+        let document = untrusted(text).map_err(|error| unreadable(error.to_string()))?;
+        (document, &overrider.json)
+    } else if !overrider.yaml.is_empty() {
+        let Untrusted(document) =
+            serde_saphyr::from_str(text).map_err(|error| unreadable(error.to_string()))?;
+        (document, &overrider.yaml)
+    } else {
+        return Ok(());
+    };
+    for step in operations {
+        let operation = operation(step.operator.as_ref(), step.value.as_ref())?;
+        patch::apply(&mut document, &step.sub_path, operation)?;
+    }
+    let text = if overrider.json.is_empty() {
+        serde_saphyr::to_string(&document).map_err(|error| unreadable(error.to_string()))?
+    } else {
+        document.to_string()
+    };
+    *place = text.into();
+    Ok(())
+}

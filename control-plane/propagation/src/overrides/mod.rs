@@ -1,0 +1,448 @@
+//! How a template differs from cluster to cluster: what override policies make of a copy.
+//!
+//! - [`patch`]: operations at a place
+//! - [`image`]: parts of image names
+//! - [`document`]: documents inside text fields
+//!
+//! Cluster-wide policies come first, then those of the template's namespace; within each level those that select
+//! everything, then those that select by label, then those that select by name; then by name. Each rule that is for the
+//! cluster applies its overriders in this order: image, command, args, labels, annotations, fields, plaintext.
+
+pub mod document;
+pub mod image;
+pub mod patch;
+
+use std::{borrow::Borrow, collections::BTreeMap};
+
+use evenkeel_placement::{
+    affinity,
+    claim::{Closeness, Template, selects},
+    fleet::ClusterView,
+};
+use evenkeel_shared::{
+    json::limits::{MAX_WEIGHT, VALUE_WEIGHT},
+    overrides::{
+        CommandArgsOverrider, ImageOverrider, LabelAnnotationOverrider, OverridePolicy,
+        OverrideSpec, OverriderOperator, Overriders, PlaintextOverrider,
+    },
+    policy::ResourceSelector,
+};
+use serde_json::{Value, json};
+
+use self::{
+    image::ImageError,
+    patch::{Operation, PatchError},
+};
+use super::{binding::full_name, template::group_of};
+
+/// A policy of either kind.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Policy {
+    /// Empty for a cluster-wide one.
+    pub namespace: String,
+    pub name: String,
+    /// Why it cannot be read, if it cannot: then nobody knows how copies are to differ, and they stay as they are.
+    pub unread: Option<String>,
+    pub spec: OverrideSpec,
+}
+
+impl Policy {
+    /// Whether it may say how namespaces differ.
+    pub fn is_for_namespaces(&self) -> bool {
+        let selectors = &self.spec.resource_selectors;
+        let selects = selectors.is_empty() || selectors.iter().any(|one| one.kind == "Namespace");
+        self.namespace.is_empty() && selects
+    }
+
+    /// Decodes an OverridePolicy or a ClusterOverridePolicy. The result has the error in `unread` if that fails.
+    pub fn decode(namespace: &str, name: &str, json: &[u8]) -> Self {
+        let (spec, unread) = match serde_json::from_slice::<OverridePolicy>(json) {
+            Ok(policy) => (policy.spec, None),
+            Err(error) => {
+                let spec = OverrideSpec {
+                    resource_selectors: selectors(json),
+                    ..OverrideSpec::default()
+                };
+                (spec, Some(error.to_string()))
+            }
+        };
+        Self {
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+            unread,
+            spec,
+        }
+    }
+}
+
+/// What a policy selects of which the rest may not be read; everything, if this cannot be either.
+fn selectors(json: &[u8]) -> Vec<ResourceSelector> {
+    let policy = serde_json::from_slice::<Value>(json).unwrap_or_default();
+    let selectors = policy["spec"]["resourceSelectors"].clone();
+    serde_json::from_value(selectors).unwrap_or_default()
+}
+
+/// Why a copy cannot be made.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("override policy {policy}: {fault}")]
+pub struct OverrideError {
+    /// `namespace/name`, or the name.
+    pub policy: String,
+    #[source]
+    pub fault: Fault,
+}
+
+/// What is wrong with an overrider, as far as this copy goes.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Fault {
+    #[error(transparent)]
+    Patch(#[from] PatchError),
+    #[error(transparent)]
+    Image(#[from] ImageError),
+    #[error("{0:?} is not text")]
+    NotText(String),
+    #[error("unsupported operator {0:?}")]
+    Operator(String),
+    #[error("{0:?} does not hold a document: {1}")]
+    Document(String, String),
+    #[error("it cannot be read: {0}")]
+    Unread(String),
+    #[error("what it puts at {0:?} leaves no object with metadata")]
+    Misshapen(String),
+    #[error("it could add more than {MAX_WEIGHT} bytes to the containers")]
+    TooLarge,
+    #[error("it changes the object's {0}, which only a ClusterOverridePolicy may do")]
+    Identity(&'static str),
+}
+
+/// What was applied: policy and overriders, once for each rule.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Applied {
+    pub cluster_wide: Vec<(String, Overriders)>,
+    pub namespaced: Vec<(String, Overriders)>,
+}
+
+/// How closely a policy selects a template; with no selector it selects everything.
+pub fn closeness(policy: &Policy, template: Template<'_>) -> Option<Closeness> {
+    if !policy.namespace.is_empty() && policy.namespace != template.namespace {
+        return None;
+    }
+    let selectors = &policy.spec.resource_selectors;
+    if selectors.is_empty() {
+        return Some(Closeness::All);
+    }
+    selectors
+        .iter()
+        .filter_map(|selector| selects(selector, template))
+        .max()
+}
+
+/// The policies that select a template, in the order in which they apply.
+pub fn in_order<P: Borrow<Policy>>(
+    policies: impl IntoIterator<Item = P>,
+    template: Template<'_>,
+) -> Vec<P> {
+    let mut chosen: Vec<_> = policies
+        .into_iter()
+        .filter_map(|policy| Some((closeness(policy.borrow(), template)?, policy)))
+        .collect();
+    chosen.sort_by(|(a_closeness, a), (b_closeness, b)| {
+        let (a, b) = (a.borrow(), b.borrow());
+        let namespaced = |policy: &Policy| !policy.namespace.is_empty();
+        (namespaced(a), a_closeness, &a.name).cmp(&(namespaced(b), b_closeness, &b.name))
+    });
+    chosen.into_iter().map(|(_, policy)| policy).collect()
+}
+
+/// Applies policies, in their order, to a copy for a cluster. If one fails the copy is of no use.
+pub fn apply<'a>(
+    object: &mut Value,
+    policies: impl IntoIterator<Item = &'a Policy>,
+    cluster: &ClusterView,
+) -> Result<Applied, OverrideError> {
+    let mut applied = Applied::default();
+    let mut room = MAX_WEIGHT;
+    for policy in policies {
+        let failed = |fault| OverrideError {
+            policy: full_name((&policy.namespace, &policy.name)),
+            fault,
+        };
+        if let Some(why) = &policy.unread {
+            return Err(failed(Fault::Unread(why.clone())));
+        }
+        let deprecated = policy.spec.override_rules.is_empty();
+        let old = (&policy.spec.target_cluster, &policy.spec.overriders);
+        let rules = policy
+            .spec
+            .override_rules
+            .iter()
+            .map(|rule| (&rule.target_cluster, &rule.overriders))
+            .chain(deprecated.then_some(old));
+        for (target, overriders) in rules {
+            let is_for = target
+                .as_ref()
+                .is_none_or(|target| affinity::matches(target, cluster));
+            if !is_for {
+                continue;
+            }
+            room = room
+                .checked_sub(growth(object, overriders))
+                .ok_or_else(|| failed(Fault::TooLarge))?;
+            let before = identity(object);
+            override_one(object, overriders).map_err(failed)?;
+            let mut fields = before.into_iter().zip(identity(object));
+            if !policy.namespace.is_empty()
+                && let Some(((field, _), _)) = fields.find(|(before, after)| before != after)
+            {
+                return Err(failed(Fault::Identity(field)));
+            }
+            let of_level = if policy.namespace.is_empty() {
+                &mut applied.cluster_wide
+            } else {
+                &mut applied.namespaced
+            };
+            of_level.push((policy.name.clone(), overriders.clone()));
+        }
+    }
+    Ok(applied)
+}
+
+/// Returns the fields that say which object of a member a manifest writes to. The author of a namespaced policy has rights in
+/// one namespace, and the agent has them in all.
+fn identity(object: &Value) -> [(&'static str, Value); 4] {
+    let group = object["apiVersion"].as_str().map(group_of);
+    [
+        ("API group", json!(group)),
+        ("kind", object["kind"].clone()),
+        ("namespace", object["metadata"]["namespace"].clone()),
+        ("name", object["metadata"]["name"].clone()),
+    ]
+}
+
+/// What those overriders add at most that are written once and apply to any number of containers.
+fn growth(object: &Value, overriders: &Overriders) -> usize {
+    let containers = containers_of(object).and_then(|path| object.pointer(path)?.as_array());
+    let words = overriders
+        .command_overrider
+        .iter()
+        .chain(&overriders.args_overrider);
+    let images = overriders.image_overrider.iter().map(|one| &one.value);
+    let texts = words.flat_map(|one| &one.value).chain(images);
+    let each: usize = texts.map(|text| text.len() + VALUE_WEIGHT).sum();
+    each.saturating_mul(containers.map_or(0, Vec::len))
+}
+
+fn override_one(object: &mut Value, overriders: &Overriders) -> Result<(), Fault> {
+    for overrider in &overriders.image_overrider {
+        images(object, overrider)?;
+    }
+    for overrider in &overriders.command_overrider {
+        words(object, "command", overrider)?;
+    }
+    for overrider in &overriders.args_overrider {
+        words(object, "args", overrider)?;
+    }
+    marks(object, "labels", &overriders.labels_overrider)?;
+    marks(object, "annotations", &overriders.annotations_overrider)?;
+    for overrider in &overriders.field_overrider {
+        document::apply(object, overrider)?;
+    }
+    for overrider in &overriders.plaintext {
+        plaintext(object, overrider)?;
+    }
+    Ok(())
+}
+
+/// Where the containers of a kind are; `None` for kinds that are not known to have any.
+fn containers_of(object: &Value) -> Option<&'static str> {
+    match object["kind"].as_str()? {
+        "Pod" => Some("/spec/containers"),
+        "Deployment" | "ReplicaSet" | "DaemonSet" | "StatefulSet" | "Job" => {
+            Some("/spec/template/spec/containers")
+        }
+        _ => None,
+    }
+}
+
+fn images(object: &mut Value, overrider: &ImageOverrider) -> Result<(), Fault> {
+    if let Some(predicate) = &overrider.predicate {
+        let path = &predicate.path;
+        patch::check_pointer(path)?;
+        let place = object.pointer_mut(path);
+        let place = place.ok_or_else(|| PatchError::Missing(path.clone()))?;
+        let image = place.as_str().ok_or_else(|| Fault::NotText(path.clone()))?;
+        *place = image::overridden(image, overrider)?.into();
+        return Ok(());
+    }
+    let Some(path) = containers_of(object) else {
+        return Ok(());
+    };
+    let containers = object.pointer_mut(path).and_then(Value::as_array_mut);
+    for container in containers.into_iter().flatten() {
+        let image = container["image"].as_str().unwrap_or_default();
+        container["image"] = image::overridden(image, overrider)?.into();
+    }
+    Ok(())
+}
+
+/// Words added to or removed from the command or the arguments of a container. Other operators change nothing.
+fn words(object: &mut Value, field: &str, overrider: &CommandArgsOverrider) -> Result<(), Fault> {
+    let Some(path) = containers_of(object) else {
+        return Ok(());
+    };
+    let containers = object.pointer_mut(path).and_then(Value::as_array_mut);
+    for container in containers.into_iter().flatten() {
+        if container["name"] != overrider.container_name.as_str() {
+            continue;
+        }
+        if container[field].is_null() {
+            container[field] = json!([]);
+        }
+        let not_text = || Fault::NotText(format!("{path}/{field}"));
+        let words = container[field].as_array_mut().ok_or_else(not_text)?;
+        match &overrider.operator {
+            Some(OverriderOperator::Add) => {
+                words.extend(overrider.value.iter().map(|word| word.as_str().into()));
+            }
+            Some(OverriderOperator::Remove) => {
+                words.retain(|word| !overrider.value.iter().any(|gone| word == gone.as_str()));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Labels or annotations: those that are there are replaced or removed, and others are added. Each overrider sees what the one
+/// before it made.
+fn marks(
+    object: &mut Value,
+    field: &str,
+    overriders: &[LabelAnnotationOverrider],
+) -> Result<(), Fault> {
+    for overrider in overriders {
+        for (key, value) in &overrider.value {
+            let is_there = object["metadata"][field].get(key).is_some();
+            let operation = match &overrider.operator {
+                Some(OverriderOperator::Add) => {
+                    let place = &mut object["metadata"][field];
+                    if !place.is_object() {
+                        *place = json!({});
+                    }
+                    Operation::Add(value.as_str().into())
+                }
+                Some(OverriderOperator::Replace | OverriderOperator::Remove) if !is_there => {
+                    continue;
+                }
+                Some(OverriderOperator::Replace) => Operation::Replace(value.as_str().into()),
+                Some(OverriderOperator::Remove) => Operation::Remove,
+                other => return Err(unknown(other.as_ref())),
+            };
+            let key = key.replace('~', "~0").replace('/', "~1");
+            patch::apply(object, &format!("/metadata/{field}/{key}"), operation)?;
+        }
+    }
+    // Looking must leave nothing behind.
+    if let Some(metadata) = object["metadata"].as_object_mut()
+        && metadata.get(field).is_some_and(Value::is_null)
+    {
+        metadata.remove(field);
+    }
+    Ok(())
+}
+
+fn plaintext(object: &mut Value, overrider: &PlaintextOverrider) -> Result<(), Fault> {
+    let operation = operation(overrider.operator.as_ref(), overrider.value.as_ref())?;
+    patch::apply(object, &overrider.path, operation)?;
+    let metadata = &object["metadata"];
+    if !object.is_object() || !(metadata.is_object() || metadata.is_null()) {
+        return Err(Fault::Misshapen(overrider.path.clone()));
+    }
+    Ok(())
+}
+
+/// An operation; one that puts something there and does not say what puts null.
+fn operation(
+    operator: Option<&OverriderOperator>,
+    value: Option<&Value>,
+) -> Result<Operation, Fault> {
+    let value = value.cloned().unwrap_or_default();
+    match operator {
+        Some(OverriderOperator::Add) => Ok(Operation::Add(value)),
+        Some(OverriderOperator::Replace) => Ok(Operation::Replace(value)),
+        Some(OverriderOperator::Remove) => Ok(Operation::Remove),
+        other => Err(unknown(other)),
+    }
+}
+
+fn unknown(operator: Option<&OverriderOperator>) -> Fault {
+    Fault::Operator(operator.map(ToString::to_string).unwrap_or_default())
+}
+
+/// The annotations of a Work that say what was applied: cluster-wide, and namespaced.
+pub const NOTES: [&str; 2] = [
+    "policy.karmada.io/applied-cluster-overrides",
+    "policy.karmada.io/applied-overrides",
+];
+
+/// The annotations of a Work that say what was applied. Long ones name the policies only, because all annotations of an object
+/// share 256 KiB.
+pub fn notes(applied: &Applied) -> BTreeMap<String, String> {
+    const LONGEST: usize = 64 << 10;
+    let text = |items: &[(String, Overriders)]| {
+        let whole = items.iter();
+        let whole =
+            whole.map(|(name, overriders)| json!({"policyName": name, "overriders": overriders}));
+        let whole = json!({"appliedItems": whole.collect::<Vec<_>>()}).to_string();
+        if whole.len() <= LONGEST {
+            return whole;
+        }
+        let mut names: Vec<_> = items
+            .iter()
+            .map(|(name, _)| json!({"policyName": name}))
+            .collect();
+        names.dedup();
+        json!({"appliedItems": names}).to_string()
+    };
+    NOTES
+        .into_iter()
+        .zip([&applied.cluster_wide, &applied.namespaced])
+        .filter(|(_, items)| !items.is_empty())
+        .map(|(key, items)| (key.to_owned(), text(items)))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use evenkeel_shared::json::parse::RESERVED;
+
+    use super::*;
+
+    #[test]
+    fn what_would_bring_the_controller_down_is_a_fault_of_the_policy() {
+        let put =
+            |path: &str| json!({"plaintext": [{"path": path, "operator": "add", "value": []}]});
+        let args = json!({"containerName": "a", "operator": "add", "value": ["x".repeat(100_000)]});
+        for (overriders, want) in [
+            (put(""), Fault::Misshapen(String::new())),
+            (put("/metadata"), Fault::Misshapen("/metadata".into())),
+            (put(&"/a".repeat(111)), PatchError::TooDeep.into()),
+            (put(&format!("/{RESERVED}")), PatchError::Reserved.into()),
+            (json!({"argsOverrider": [args]}), Fault::TooLarge),
+        ] {
+            let label = json!({"labelsOverrider": [{"operator": "add", "value": {"a": "b"}}]});
+            let rules =
+                json!({"overrideRules": [{"overriders": overriders}, {"overriders": label}]});
+            let policy = Policy {
+                namespace: "a".into(),
+                name: "p".into(),
+                unread: None,
+                spec: serde_json::from_value(rules).unwrap(),
+            };
+            let mut pod =
+                json!({"kind": "Pod", "spec": {"containers": vec![json!({"name": "a"}); 200]}});
+            let error = apply(&mut pod, [&policy], &ClusterView::default()).unwrap_err();
+            assert_eq!(error.fault, want);
+        }
+    }
+}

@@ -1,0 +1,215 @@
+//! Removes Works and bindings. [`preserves`] tells the agent, through the Work, whether the member's object stays.
+
+use std::collections::BTreeSet;
+
+use evenkeel_shared::{binding::ResourceBinding, condition, work::Work};
+use jiff::Timestamp;
+
+use super::{Action, Plan, Snapshot, Step, find, step};
+use crate::{
+    binding,
+    binding::{annotate, annotation, finalizer},
+    template::{Facts, is_volume},
+    work::targets,
+};
+
+/// On the binding of a volume that no workload needs: the time since when none does.
+pub(super) const UNNEEDED_ANNOTATION: &str = "propagation.evenkeel.io/unneeded-since";
+/// The seconds for which such a volume stays placed. `kubectl delete -f` and Helm delete a workload just before its claim, and
+/// deleting the template no longer reaches a claim that was released in between.
+const UNNEEDED_VOLUME_STAYS: i64 = 10;
+
+/// On the binding of a dependency: the clusters, separated by commas, in which a released workload may still use it.
+const PRESERVED_ANNOTATION: &str = "propagation.evenkeel.io/preserved-in";
+
+/// The reason for which a Work is deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Departure {
+    TemplateDeleted,
+    /// The template stays and the cluster stays in the fleet, but it is no longer in the placement.
+    ClusterNotChosen,
+    /// The template stays, and its binding is deleted or the cluster leaves the fleet.
+    Unbound,
+    /// The template's namespace is no longer propagated.
+    NamespaceSkipped,
+}
+
+impl Departure {
+    /// Returns why a binding, or what is left of it, goes.
+    pub(super) fn of_binding(snapshot: &Snapshot<'_>) -> Self {
+        let facts = snapshot.template.map(Facts::of);
+        let is_replaced = |facts: &Facts| {
+            let binding = snapshot.binding.as_ref();
+            binding.is_some_and(|binding| !binding::is_made_for(binding, facts))
+        };
+        match facts {
+            None => Self::TemplateDeleted,
+            Some(facts) if facts.terminating || is_replaced(&facts) => Self::TemplateDeleted,
+            Some(facts) if snapshot.skipped.contains(&facts.namespace) => Self::NamespaceSkipped,
+            Some(_) => Self::Unbound,
+        }
+    }
+
+    fn reason(self) -> &'static str {
+        match self {
+            Self::TemplateDeleted => "the template is gone",
+            Self::ClusterNotChosen => "the cluster is no longer chosen",
+            Self::Unbound => "its binding or its cluster is being deleted",
+            Self::NamespaceSkipped => "its namespace is skipped",
+        }
+    }
+}
+
+/// Returns whether the member's object outlives its Work.
+///
+/// 1. A volume goes only with its template, and only if the policy does not preserve it.
+/// 2. A flag of the control plane never deletes anything.
+/// 3. After a move the old object goes in spite of `preserveResourcesOnDeletion`. It would run beside its replacement, and
+///    keep the workload out when it returns.
+fn preserves(work: &Work, departure: Departure, binding: Option<&ResourceBinding>) -> bool {
+    let current = work.spec.preserve_resources_on_deletion;
+    let Some(spec) = binding.map(|binding| &binding.spec) else {
+        return current || departure == Departure::NamespaceSkipped;
+    };
+    let asked = spec.preserve_resources_on_deletion == Some(true);
+    match (
+        departure,
+        is_volume(&spec.resource.api_version, &spec.resource.kind),
+    ) {
+        (Departure::TemplateDeleted, true) => asked,
+        (_, true) | (Departure::NamespaceSkipped, _) => true,
+        (Departure::ClusterNotChosen, false) => false,
+        (Departure::TemplateDeleted | Departure::Unbound, false) => current || asked,
+    }
+}
+
+/// Returns the next step of removing a Work: first it says whether its object stays, then it is deleted.
+pub(super) fn remove_work(
+    cluster: &str,
+    standing: &Work,
+    departure: Departure,
+    binding: Option<&ResourceBinding>,
+) -> Option<Step> {
+    if standing.metadata.deletion_timestamp.is_some() {
+        return None;
+    }
+    let is_still_used =
+        binding.is_some_and(|binding| preserved_in(binding).any(|name| name == cluster));
+    let preserves = is_still_used || preserves(standing, departure, binding);
+    let cluster = cluster.to_owned();
+    if preserves == standing.spec.preserve_resources_on_deletion {
+        return Some(step(Action::DeleteWork { cluster }, departure.reason()));
+    }
+    let mut work = standing.clone();
+    work.status = None;
+    work.spec.preserve_resources_on_deletion = preserves;
+    Some(step(
+        Action::UpdateWork { cluster, work },
+        departure.reason(),
+    ))
+}
+
+/// Returns the steps that remove all Works of a binding that is gone or being deleted.
+pub(super) fn remove_works(snapshot: &Snapshot<'_>) -> Vec<Step> {
+    if snapshot.works.is_empty() {
+        return Vec::new();
+    }
+    let (departure, binding) = (Departure::of_binding(snapshot), snapshot.binding.as_ref());
+    let works = snapshot.works.iter();
+    works
+        .filter_map(|(cluster, work)| remove_work(cluster, work, departure, binding))
+        .collect()
+}
+
+/// Returns the steps for a binding that is being deleted. It waits until the agents have removed its objects, but neither for
+/// an unreachable cluster nor while a new template needs its name. A Work that outlives it keeps its own finalizer.
+pub(super) fn terminating(snapshot: &Snapshot<'_>, standing: &ResourceBinding) -> Vec<Step> {
+    let steps = remove_works(snapshot);
+    let is_ready = |cluster: &String| find(snapshot.fleet, cluster).is_some_and(|view| view.ready);
+    let facts = snapshot.template.map(Facts::of);
+    let is_name_needed = facts.is_some_and(|facts| !facts.terminating);
+    if !steps.is_empty() || (!is_name_needed && snapshot.works.keys().any(is_ready)) {
+        return steps;
+    }
+    let finalizer = finalizer(standing.namespace());
+    let mut binding = standing.clone();
+    let finalizers = binding.metadata.finalizers.get_or_insert_default();
+    let before = finalizers.len();
+    finalizers.retain(|name| name != finalizer);
+    if finalizers.len() == before {
+        return Vec::new();
+    }
+    vec![step(
+        Action::UpdateBinding(binding),
+        "its Works are deleted",
+    )]
+}
+
+/// Returns the plan for a binding that no policy claims and no workload needs.
+pub(super) fn unneeded(standing: &ResourceBinding, now: Timestamp) -> Plan {
+    let reason = "no policy claims the template, and nothing needs it";
+    let resource = &standing.spec.resource;
+    if is_volume(&resource.api_version, &resource.kind) {
+        let since = annotation(standing, UNNEEDED_ANNOTATION);
+        let Some(since) = since.and_then(|text| text.parse::<Timestamp>().ok()) else {
+            let mut binding = standing.clone();
+            let since = condition::whole_second(now).to_string();
+            annotate(&mut binding, UNNEEDED_ANNOTATION, Some(since));
+            return Plan::of([step(Action::UpdateBinding(binding), reason)]);
+        };
+        let left = UNNEEDED_VOLUME_STAYS - (now.as_second() - since.as_second());
+        if (1..=UNNEEDED_VOLUME_STAYS).contains(&left) {
+            return Plan {
+                next: Some(left),
+                ..Plan::default()
+            };
+        }
+    }
+    Plan::of([step(Action::DeleteBinding, reason)])
+}
+
+/// Returns the steps that release a dependency together with a deleted workload that was preserved. They come before the
+/// binding forgets that workload, after which its clusters would look like those of a move.
+pub(super) fn release_with_dependents(
+    snapshot: &Snapshot<'_>,
+    chosen: &ResourceBinding,
+) -> Vec<Step> {
+    if snapshot.dependents_deleted_in.is_empty() {
+        return Vec::new();
+    }
+    let (targets, binding) = (targets(&chosen.spec), snapshot.binding.as_ref());
+    let left = snapshot.dependents_deleted_in.iter();
+    left.filter(|cluster| !targets.contains(cluster.as_str()))
+        .filter_map(|cluster| {
+            remove_work(
+                cluster,
+                snapshot.works.get(cluster)?,
+                Departure::Unbound,
+                binding,
+            )
+        })
+        .collect()
+}
+
+fn preserved_in(binding: &ResourceBinding) -> impl Iterator<Item = &str> {
+    let clusters = annotation(binding, PRESERVED_ANNOTATION);
+    clusters.into_iter().flat_map(|names| names.split(','))
+}
+
+/// Records where a preserved workload was deleted while other workloads keep its dependency placed.
+pub(super) fn record_preserved(snapshot: &Snapshot<'_>, binding: &mut ResourceBinding) {
+    let Some(standing) = &snapshot.binding else {
+        return;
+    };
+    let mut clusters: BTreeSet<&str> = preserved_in(standing).collect();
+    if standing.spec.preserve_resources_on_deletion == Some(true) {
+        clusters.extend(snapshot.dependents_deleted_in.iter().map(String::as_str));
+    }
+    clusters.retain(|cluster| snapshot.works.contains_key(*cluster));
+    let names = Vec::from_iter(clusters).join(",");
+    annotate(
+        binding,
+        PRESERVED_ANNOTATION,
+        (!names.is_empty()).then_some(names),
+    );
+}

@@ -1,0 +1,181 @@
+//! Propagation policies, and which of them claims a template.
+
+use std::sync::Arc;
+
+use evenkeel_placement::claim::{Contender, claim, reclaim};
+use evenkeel_shared::{
+    binding::ResourceBinding,
+    policy::{ActivationPreference, PropagationPolicy, PropagationSpec},
+    well_known,
+};
+use serde_json::Value;
+
+use super::{binding, binding::Claim, lazy, template::Facts};
+
+/// One policy of either kind.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Policy {
+    /// Empty for a cluster-wide one.
+    pub namespace: String,
+    pub name: String,
+    /// Its permanent id: the label that admission gave it, or else its uid.
+    pub id: String,
+    pub terminating: bool,
+    /// Nobody knows what it asks for. It claims nothing new, and keeps what it has.
+    pub unread: bool,
+    pub spec: PropagationSpec,
+    /// The resourceVersion of a `Lazy` policy.
+    pub lazy_since: Option<u64>,
+}
+
+impl Policy {
+    /// Decodes a PropagationPolicy or a ClusterPropagationPolicy that is stored at `revision`. Both kinds have one shape.
+    pub fn decode(json: &[u8], revision: u64) -> serde_json::Result<Self> {
+        let policy: PropagationPolicy = serde_json::from_slice(json)?;
+        let label = if policy.namespace().is_empty() {
+            well_known::CLUSTER_POLICY_ID_LABEL
+        } else {
+            well_known::POLICY_ID_LABEL
+        };
+        let id = policy
+            .metadata
+            .labels
+            .as_ref()
+            .and_then(|labels| labels.get(label))
+            .or(policy.metadata.uid.as_ref())
+            .cloned()
+            .unwrap_or_default();
+        Ok(Self {
+            namespace: policy.namespace().to_owned(),
+            name: policy.name().to_owned(),
+            id,
+            terminating: policy.metadata.deletion_timestamp.is_some(),
+            unread: false,
+            lazy_since: (policy.spec.activation_preference == Some(ActivationPreference::Lazy))
+                .then_some(revision),
+            spec: policy.spec,
+        })
+    }
+
+    /// Stands in for a policy that cannot be decoded.
+    pub fn unreadable(namespace: &str, name: &str) -> Self {
+        Self {
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+            id: String::new(),
+            terminating: false,
+            unread: true,
+            spec: PropagationSpec::default(),
+            lazy_since: None,
+        }
+    }
+
+    /// Whether it may claim a namespace.
+    pub fn is_for_namespaces(&self) -> bool {
+        let mut selectors = self.spec.resource_selectors.iter();
+        self.namespace.is_empty() && selectors.any(|selector| selector.kind == "Namespace")
+    }
+
+    fn is(&self, contender: &Contender<'_>) -> bool {
+        self.namespace == contender.namespace && self.name == contender.name
+    }
+
+    fn claim(&self) -> Claim {
+        Claim {
+            namespace: self.namespace.clone(),
+            name: self.name.clone(),
+            id: self.id.clone(),
+            spec: self.spec.clone(),
+        }
+    }
+
+    fn contender(&self) -> Contender<'_> {
+        Contender {
+            namespace: &self.namespace,
+            name: &self.name,
+            spec: &self.spec,
+            terminating: self.terminating,
+        }
+    }
+}
+
+/// Who has a say in where a template goes.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub enum Claimed {
+    /// A policy, as it takes effect.
+    By(Box<Claim>),
+    /// The policy of this name, which cannot be read.
+    Unread(String),
+    /// Nobody.
+    #[default]
+    Free,
+}
+
+impl Claimed {
+    /// The policy that says where.
+    pub fn policy(&self) -> Option<&Claim> {
+        match self {
+            Self::By(claim) => Some(claim),
+            Self::Unread(_) | Self::Free => None,
+        }
+    }
+}
+
+/// Returns the policy that would claim an object without a binding, whether or not it is `Lazy`.
+pub fn best_match(policies: &[Arc<Policy>], template: &Facts) -> Option<Claim> {
+    let chosen = claim(
+        template.selectable(),
+        policies.iter().map(|policy| policy.contender()),
+    )?;
+    policies
+        .iter()
+        .find(|policy| policy.is(&chosen))
+        .map(|policy| policy.claim())
+}
+
+/// The policy that claims a template, as it takes effect: one that waits for the template's next change asks for what
+/// the binding has.
+///
+/// # Errors
+/// The `Lazy` policy of the returned name waits for an edit of the template before it first places it.
+pub fn activated(
+    policies: &[Arc<Policy>],
+    object: Option<&Value>,
+    template: &Facts,
+    standing: Option<&ResourceBinding>,
+) -> Result<Claimed, String> {
+    let contenders = policies.iter().map(|policy| policy.contender());
+    let standing = standing.filter(|binding| binding::is_made_for(binding, template));
+    let chosen = match standing.and_then(binding::holder) {
+        Some(holder) => {
+            let is_holder =
+                |policy: &Policy| (policy.namespace.as_str(), policy.name.as_str()) == holder;
+            if policies
+                .iter()
+                .any(|policy| policy.unread && is_holder(policy))
+            {
+                return Ok(Claimed::Unread(binding::full_name(holder)));
+            }
+            reclaim(template.selectable(), contenders, holder)
+        }
+        None => claim(template.selectable(), contenders),
+    };
+    let policy = chosen.and_then(|chosen| policies.iter().find(|policy| policy.is(&chosen)));
+    let Some(policy) = policy else {
+        return Ok(Claimed::Free);
+    };
+    let mut claim = policy.claim();
+    if let Some(since) = policy.lazy_since {
+        match standing.filter(|binding| binding.spec.placement.is_some()) {
+            Some(standing) => lazy::defer(&mut claim, object, template, standing),
+            None if template
+                .resource_version
+                .parse()
+                .is_ok_and(|written: u64| written > since) => {}
+            None => {
+                return Err(binding::full_name((&policy.namespace, &policy.name)));
+            }
+        }
+    }
+    Ok(Claimed::By(Box::new(claim)))
+}

@@ -1,0 +1,420 @@
+//! What a binding shows of its copies.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use evenkeel_placement::{decision::Decision, fleet::ClusterView};
+use evenkeel_shared::{
+    binding::{AggregatedStatusItem, ResourceBinding, ResourceBindingSpec, ResourceBindingStatus},
+    condition, well_known,
+    work::{Health, Work},
+};
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use serde_json::Value;
+
+use super::{aggregate::rollout, jobs::Assignment};
+
+/// What is said of a copy whose cluster is not Ready.
+pub const STALE: &str = "stale: the cluster is not Ready, this is what it reported last";
+/// What is said of a copy of which nothing was reported yet.
+pub const WAITING: &str = "the agent has not reported on it yet";
+/// What is said of a copy whose last report describes an earlier manifest.
+pub const OUTDATED: &str = "the agent has not applied the latest change yet";
+/// The same while dispatching to the cluster is suspended.
+pub const SUSPENDED: &str = "dispatching is suspended, so the latest change is not applied";
+/// The number of clusters that a condition names.
+const NAMED: usize = 5;
+
+/// The state of a binding's Works, as the planner knows it.
+#[derive(Clone, Debug, Default)]
+pub struct Delivery {
+    /// The clusters that are to have a Work.
+    pub targets: BTreeSet<String>,
+    /// The clusters whose Work does not hold the current manifest yet.
+    pub outdated: BTreeSet<String>,
+    /// Why a Work cannot be rendered or written, by cluster.
+    pub faults: BTreeMap<String, String>,
+    pub job: Assignment,
+}
+
+/// What is wrong in the clusters of a binding.
+#[derive(Clone, Debug, Default)]
+pub struct Problems {
+    /// A delivery has failed, as opposed to being under way.
+    pub has_failure: bool,
+    /// The `Degraded` conditions of the Works in Ready clusters, by cluster.
+    pub degraded: Vec<(String, Condition)>,
+}
+
+impl Problems {
+    pub fn of<'a>(
+        works: &BTreeMap<String, Work>,
+        delivery: &Delivery,
+        cluster: impl Fn(&str) -> Option<&'a ClusterView>,
+    ) -> Self {
+        let mut problems = Self {
+            has_failure: !delivery.faults.is_empty() || delivery.job.unassigned > 0,
+            degraded: Vec::new(),
+        };
+        for (name, work) in works {
+            if work.metadata.deletion_timestamp.is_some() || delivery.outdated.contains(name) {
+                continue;
+            }
+            let applied = work.current_condition(well_known::APPLIED);
+            problems.has_failure |= applied.is_some_and(|applied| applied.status != "True");
+            if let Some(degraded) = work.current_condition(well_known::DEGRADED)
+                && degraded.status == "True"
+                && cluster(name).is_some_and(|cluster| cluster.ready)
+            {
+                problems.degraded.push((name.clone(), degraded.clone()));
+            }
+        }
+        problems
+    }
+
+    /// Returns a sentence about the pods that do not run, if there are any.
+    pub fn degraded_message(&self) -> Option<String> {
+        let causes = self.degraded.iter();
+        let causes = causes.map(|(cluster, cause)| format!("{cluster} ({})", cause.message));
+        let causes: Vec<_> = causes.collect();
+        (!causes.is_empty()).then(|| format!("Pods do not run in {}", listed(causes)))
+    }
+}
+
+/// One item per Work that is to stay, sorted by cluster.
+///
+/// A copy whose cluster is not Ready is shown as it was reported last, its health Unknown, and is called stale.
+pub fn reports<'a>(
+    works: impl IntoIterator<Item = (&'a str, &'a Work)>,
+    outdated: &BTreeSet<String>,
+    cluster: impl Fn(&str) -> Option<&'a ClusterView>,
+) -> Vec<AggregatedStatusItem> {
+    let mut items = works
+        .into_iter()
+        .filter(|(_, work)| work.metadata.deletion_timestamp.is_none())
+        .map(|(name, work)| {
+            let mut item = item(name, work, outdated.contains(name));
+            if !cluster(name).is_some_and(|cluster| cluster.ready) {
+                item.health = Some(Health::Unknown);
+                item.applied_message = match item.applied_message.as_str() {
+                    "" => STALE.to_owned(),
+                    // Nothing that could be out of date.
+                    WAITING => WAITING.to_owned(),
+                    reported => format!("{reported} ({STALE})"),
+                };
+            }
+            item
+        })
+        .collect::<Vec<_>>();
+    items.sort_by(|a, b| a.cluster_name.cmp(&b.cluster_name));
+    items
+}
+
+/// `applied` and `health` describe the current manifest only. `status` is that of the member's object, whatever its manifest.
+fn item(cluster: &str, work: &Work, is_outdated: bool) -> AggregatedStatusItem {
+    let status = work.status.as_ref();
+    let reported = status.and_then(|status| status.manifest_statuses.first());
+    let mut item = AggregatedStatusItem {
+        cluster_name: cluster.to_owned(),
+        status: reported.and_then(|reported| reported.status.clone()),
+        health: Some(Health::Unknown),
+        ..AggregatedStatusItem::default()
+    };
+    let was_reported =
+        status.is_some_and(|all| condition::find(&all.conditions, well_known::APPLIED).is_some());
+    let message = match work
+        .current_condition(well_known::APPLIED)
+        .filter(|_| !is_outdated)
+    {
+        Some(applied) if applied.status == "True" => {
+            item.applied = true;
+            item.health = reported
+                .and_then(|reported| reported.health.clone())
+                .or(item.health);
+            ""
+        }
+        Some(applied) => &applied.message,
+        None if work.spec.suspend_dispatching => SUSPENDED,
+        None if was_reported => OUTDATED,
+        None => WAITING,
+    };
+    message.clone_into(&mut item.applied_message);
+    item
+}
+
+/// Replicas by cluster that exist there, as reported last.
+pub fn seen(status: &ResourceBindingStatus) -> Vec<(&str, i64)> {
+    status
+        .aggregated_status
+        .iter()
+        .filter_map(|item| {
+            let reported = item.status.as_ref()?;
+            let replicas = ["replicas", "active"]
+                .iter()
+                .find_map(|field| reported[field].as_i64())?;
+            Some((item.cluster_name.as_str(), replicas))
+        })
+        .collect()
+}
+
+/// Replicas by cluster that exist there; `None` for what does not say how many it has, or has done its work. `kind` is the
+/// template's: a Deployment that has none yet leaves the number out.
+pub fn made<'a>(kind: &str, status: &'a ResourceBindingStatus) -> BTreeMap<&'a str, Option<i64>> {
+    let none = (kind == "Deployment").then_some(0);
+    let items = status.aggregated_status.iter();
+    items
+        .filter_map(|item| {
+            let reported = item.status.as_ref()?;
+            let is_over = reported.get("completionTime").is_some();
+            let counted = reported["replicas"]
+                .as_i64()
+                .or(reported["active"].as_i64())
+                .or(none);
+            Some((item.cluster_name.as_str(), counted.filter(|_| !is_over)))
+        })
+        .collect()
+}
+
+/// The items as a template's status is made of them.
+///
+/// - Of a stale one nothing counts as ready or available any more.
+/// - Where every cluster has all replicas, their sum reaches the template's number long before the last copy is there, and
+///   `kubectl rollout status` would take it for done. The new version of such a workload counts as observed once every
+///   copy is well, or stuck.
+pub fn countable(
+    items: &[AggregatedStatusItem],
+    spec: &ResourceBindingSpec,
+) -> Vec<AggregatedStatusItem> {
+    const NOT_WHEN_STALE: &[&str] = &[
+        "readyReplicas",
+        "availableReplicas",
+        "numberReady",
+        "numberAvailable",
+        "conditions",
+    ];
+    let given = spec
+        .clusters
+        .iter()
+        .map(|target| i64::from(target.replicas));
+    let is_repeated = given.sum::<i64>() > i64::from(spec.replicas);
+    let mut items = items.to_vec();
+    for item in &mut items {
+        if is_repeated && item.health != Some(Health::Healthy) && !rollout::is_stuck(item) {
+            let status = item.status.as_mut().and_then(Value::as_object_mut);
+            status.and_then(|status| status.remove("resourceTemplateGeneration"));
+        }
+        if !item.applied_message.contains(STALE) {
+            continue;
+        }
+        if let Some(status) = item.status.as_mut().and_then(Value::as_object_mut) {
+            for field in NOT_WHEN_STALE {
+                status.remove(*field);
+            }
+        }
+    }
+    items
+}
+
+/// The status of a binding as it is to be.
+pub fn render(
+    binding: &ResourceBinding,
+    decision: &Decision,
+    items: Vec<AggregatedStatusItem>,
+    delivery: &Delivery,
+    problems: &Problems,
+    now: Timestamp,
+) -> ResourceBindingStatus {
+    let mut status = binding.status.clone().unwrap_or_default();
+    let generation = binding.metadata.generation.unwrap_or_default();
+
+    let scheduled = condition::new(
+        well_known::SCHEDULED,
+        if decision.scheduled { "True" } else { "False" },
+        decision.reason,
+        &decision.message,
+        now,
+    );
+    let changed = condition::set(&mut status.conditions, scheduled);
+    if changed || status.scheduler_observed_generation != generation {
+        status.last_scheduled_time = Some(Time(condition::whole_second(now)));
+    }
+    status.scheduler_observed_generation = generation;
+    status
+        .scheduler_observed_affinity_name
+        .clone_from(&decision.affinity_name);
+
+    let Delivery { targets, job, .. } = delivery;
+    let applied = delivery.faults.is_empty()
+        && job.unassigned == 0
+        && !(targets.is_empty() && job.idle.is_empty())
+        && items.len() == targets.len()
+        && items
+            .iter()
+            .all(|item| item.applied && targets.contains(&item.cluster_name));
+    let mut success = "All works have been successfully applied".to_owned();
+    for (clusters, remark) in [
+        (&job.kept, "No cluster takes over the completions of"),
+        (&job.idle, "No part of the Job is left to run in"),
+    ] {
+        if !clusters.is_empty() {
+            success = format!(
+                "{success}. {remark} {}",
+                listed(clusters.iter().cloned().collect())
+            );
+        }
+    }
+    if !job.kept.is_empty() {
+        success += ", which keeps its part of the Job";
+    }
+    let fully_applied = if applied {
+        condition::new(
+            well_known::FULLY_APPLIED,
+            "True",
+            well_known::REASON_FULLY_APPLIED,
+            &success,
+            now,
+        )
+    } else {
+        condition::new(
+            well_known::FULLY_APPLIED,
+            "False",
+            well_known::REASON_NOT_FULLY_APPLIED,
+            &missing(delivery, &items),
+            now,
+        )
+    };
+    condition::set(&mut status.conditions, fully_applied);
+    match problems.degraded.first().zip(problems.degraded_message()) {
+        Some(((_, first), message)) => {
+            let degraded =
+                condition::new(well_known::DEGRADED, "True", &first.reason, &message, now);
+            condition::set(&mut status.conditions, degraded);
+        }
+        None => status
+            .conditions
+            .retain(|one| one.type_ != well_known::DEGRADED),
+    }
+    status.aggregated_status = items;
+    status
+}
+
+/// Which copies are missing, by name, and why where that is known; a handful of them.
+fn missing(delivery: &Delivery, items: &[AggregatedStatusItem]) -> String {
+    let Delivery {
+        targets,
+        faults,
+        job,
+        ..
+    } = delivery;
+    if job.unassigned > 0 {
+        return format!(
+            "No cluster runs {} of the Job's completions, because the shares of running Jobs cannot change; \
+             add a cluster to the placement",
+            job.unassigned
+        );
+    }
+    if targets.is_empty() {
+        return "No cluster is chosen".into();
+    }
+    let missing = targets
+        .iter()
+        .filter_map(
+            |target| match items.iter().find(|item| item.cluster_name == **target) {
+                _ if faults.contains_key(target) => Some(format!("{target} ({})", faults[target])),
+                None => Some(format!("{target} (no work yet)")),
+                Some(item) if item.applied => None,
+                Some(item) => Some(format!("{target} ({})", item.applied_message)),
+            },
+        )
+        .collect::<Vec<_>>();
+    if missing.is_empty() {
+        return "Works of former clusters are still being removed".into();
+    }
+    format!("Not applied in {}", listed(missing))
+}
+
+/// Joins the first few items, and counts the others.
+fn listed(mut items: Vec<String>) -> String {
+    let more = items.len().saturating_sub(NAMED);
+    items.truncate(NAMED);
+    match more {
+        0 => items.join(", "),
+        more => format!("{} and {more} more", items.join(", ")),
+    }
+}
+
+/// Calls [`reports`] for Works that all hold their current manifest.
+#[deprecated = "use `reports`, which knows of outdated Works"]
+pub fn aggregated<'a>(
+    works: impl IntoIterator<Item = (&'a str, &'a Work)>,
+    cluster: impl Fn(&str) -> Option<&'a ClusterView>,
+) -> Vec<AggregatedStatusItem> {
+    reports(works, &BTreeSet::new(), cluster)
+}
+
+/// Calls [`render`] without the problems of the clusters.
+#[deprecated = "use `render`, which reports why pods do not run"]
+pub fn wanted(
+    binding: &ResourceBinding,
+    decision: &Decision,
+    items: Vec<AggregatedStatusItem>,
+    faults: &BTreeMap<String, super::overrides::OverrideError>,
+    now: Timestamp,
+) -> ResourceBindingStatus {
+    let targets = super::work::targets(&binding.spec).into_iter();
+    let faults = faults
+        .iter()
+        .map(|(cluster, fault)| (cluster.clone(), fault.to_string()));
+    let delivery = Delivery {
+        targets: targets.map(str::to_owned).collect(),
+        faults: faults.collect(),
+        ..Delivery::default()
+    };
+    render(
+        binding,
+        decision,
+        items,
+        &delivery,
+        &Problems::default(),
+        now,
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Regression: scaled from two to five in each of three clusters, `kubectl rollout status` said that it was done when
+    /// six of fifteen were there.
+    #[test]
+    fn whole_copies_are_observed_when_they_are_there() {
+        let observed = |replicas: [i32; 2], health: &str, progressing: &str| {
+            let targets = [("a", replicas[0]), ("b", replicas[1])];
+            let targets =
+                targets.map(|(name, replicas)| json!({"name": name, "replicas": replicas}));
+            let spec = serde_json::from_value(json!({"replicas": 5, "clusters": targets,
+                "resource": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}}));
+            let item = serde_json::from_value(
+                json!({"clusterName": "a", "health": health, "status": {
+                "resourceTemplateGeneration": 3, "conditions": [{"type": "Progressing", "status": progressing}]}}),
+            );
+            let items = countable(&[item.expect("an item")], &spec.expect("a spec"));
+            items[0].status.as_ref().expect("a status")["resourceTemplateGeneration"] == 3
+        };
+        assert!(!observed([5, 5], "Unhealthy", "True"));
+        assert!(observed([5, 5], "Healthy", "True"));
+        assert!(observed([5, 5], "Unhealthy", "False"), "stuck");
+        assert!(observed([3, 2], "Unhealthy", "True"), "their sum tells");
+    }
+
+    #[test]
+    fn a_deployment_that_says_no_number_has_none_yet() {
+        let status =
+            json!({"aggregatedStatus": [{"clusterName": "a", "status": {"conditions": []}}]});
+        let status: ResourceBindingStatus = serde_json::from_value(status).expect("a status");
+        assert_eq!(made("Deployment", &status)["a"], Some(0));
+        assert_eq!(made("Service", &status)["a"], None);
+    }
+}

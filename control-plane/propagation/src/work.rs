@@ -1,0 +1,282 @@
+//! The Works of a binding: one per cluster, with what its agent is to apply.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use evenkeel_placement::fleet::ClusterView;
+use evenkeel_shared::{
+    binding::{ResourceBinding, ResourceBindingSpec},
+    names,
+    policy::ConflictResolution,
+    topology::REPORT_CELLS_ANNOTATION,
+    well_known,
+    work::{Work, WorkSpec, WorkloadTemplate},
+};
+use serde_json::{Map, Value, json};
+use sha2::{Digest, Sha256};
+
+use super::{
+    binding::{id_label, is_suspended, permanent_id, references},
+    jobs,
+    overrides::{self, OverrideError, Policy},
+    prune::prune,
+    replicas::{complete, replicas, revise},
+    template::is_volume,
+};
+use crate::failover::{graceful_eviction, state_preservation};
+
+/// The clusters that are to have a Work: those of the decision, those that bindings depending on this one need, and for
+/// a while those that a copy is leaving.
+pub fn targets(binding: &ResourceBindingSpec) -> BTreeSet<&str> {
+    let mut targets = wanted_in(binding);
+    targets.extend(graceful_eviction::keeping(binding));
+    targets
+}
+
+/// The clusters that are to have a Work as the template and the policies are now.
+pub fn wanted_in(binding: &ResourceBindingSpec) -> BTreeSet<&str> {
+    let required = binding
+        .required_by
+        .iter()
+        .flat_map(|snapshot| &snapshot.clusters);
+    binding
+        .clusters
+        .iter()
+        .chain(required)
+        .map(|target| target.name.as_str())
+        .collect()
+}
+
+/// The parts of a Work that depend on the other Works of its cluster and its binding.
+#[derive(Clone, Copy, Debug)]
+pub struct Slot<'a> {
+    /// The Work's name.
+    pub name: &'a str,
+    /// Its share of a Job's completions.
+    pub completions: Option<i64>,
+    /// The Work that exists.
+    pub standing: Option<&'a Work>,
+}
+
+/// The Work of a binding in a cluster, as it is to be. What others put on the one that stands stays. `metadata`: the
+/// template's; `pruned`: the template without what does not travel.
+///
+/// # Errors
+/// An override policy cannot be applied: there is no copy rather than a wrong one.
+pub fn render(
+    metadata: &Value,
+    pruned: &Value,
+    binding: &ResourceBinding,
+    cluster: &ClusterView,
+    overrides: &[Arc<Policy>],
+    slot: Slot<'_>,
+) -> Result<Work, OverrideError> {
+    let (name, standing) = (slot.name.to_owned(), slot.standing);
+    let (view, cluster) = (cluster, cluster.name.as_str());
+    let mut copy = pruned.clone();
+    divide(&mut copy, &binding.spec, cluster);
+    if let Some(share) = slot.completions {
+        complete(&mut copy, share);
+    }
+    let state = state_preservation::labels(&binding.spec, cluster);
+    if !state.is_empty() {
+        let labels = stamp(&mut copy, "labels");
+        labels.extend(state.into_iter().map(|(key, value)| (key, value.into())));
+    }
+    let applied = overrides::apply(&mut copy, overrides.iter().map(Arc::as_ref), view)?;
+    let reference = &binding.spec.resource;
+    let namespace = names::execution_namespace(cluster);
+    let work_id = standing
+        .and_then(|work| {
+            work.metadata
+                .labels
+                .as_ref()?
+                .get(well_known::WORK_ID_LABEL)
+        })
+        .cloned()
+        .unwrap_or_else(|| derived_id(permanent_id(binding), cluster));
+    let own = copy["metadata"]["annotations"][well_known::CONFLICT_RESOLUTION_ANNOTATION].as_str();
+    // The template's annotation wins over the policy. A value that is neither of the two takes nothing over.
+    let conflict = match (own, &binding.spec.conflict_resolution) {
+        (Some(well_known::CONFLICT_OVERWRITE), _) | (None, Some(ConflictResolution::Overwrite)) => {
+            well_known::CONFLICT_OVERWRITE
+        }
+        _ => well_known::CONFLICT_ABORT,
+    };
+    let ids = BTreeMap::from([
+        (
+            id_label(&reference.namespace).to_owned(),
+            permanent_id(binding).to_owned(),
+        ),
+        (well_known::WORK_ID_LABEL.to_owned(), work_id),
+    ]);
+    let mut notes = references(binding.namespace(), binding.name());
+    notes.insert(
+        well_known::CONFLICT_RESOLUTION_ANNOTATION.to_owned(),
+        conflict.to_owned(),
+    );
+
+    let mut work = standing.cloned().unwrap_or_default();
+    work.status = None;
+    work.metadata.name = Some(name.clone());
+    work.metadata.namespace = Some(namespace.clone());
+    work.metadata
+        .labels
+        .get_or_insert_default()
+        .extend(ids.clone());
+    let standing_notes = work.metadata.annotations.get_or_insert_default();
+    standing_notes.retain(|key, _| !overrides::NOTES.contains(&key.as_str()));
+    standing_notes.extend(notes.clone());
+    standing_notes.extend(overrides::notes(&applied));
+    let share = slot.completions.or(pruned["spec"]["completions"].as_i64());
+    if let Some(share) = share.filter(|_| evenkeel_shared::job::is_job(pruned)) {
+        standing_notes.insert(jobs::SHARE_ANNOTATION.to_owned(), share.to_string());
+    }
+    let placement = binding.spec.placement.as_ref();
+    let spreads = placement.is_some_and(|placement| {
+        !placement.topology_spread_constraints.is_empty()
+            || placement.inherit_topology_spread_constraints
+    });
+    if spreads {
+        standing_notes.insert(REPORT_CELLS_ANNOTATION.to_owned(), "true".to_owned());
+    } else {
+        standing_notes.remove(REPORT_CELLS_ANNOTATION);
+    }
+    let finalizers = work.metadata.finalizers.get_or_insert_default();
+    // The agent takes it away once the member is rid of the copy.
+    if !finalizers
+        .iter()
+        .any(|name| name == well_known::EXECUTION_FINALIZER)
+    {
+        finalizers.push(well_known::EXECUTION_FINALIZER.to_owned());
+    }
+    notes.insert(well_known::WORK_NAMESPACE_ANNOTATION.to_owned(), namespace);
+    notes.insert(well_known::WORK_NAME_ANNOTATION.to_owned(), name);
+    let manifest = stamped(copy, metadata, ids, notes);
+    work.spec = WorkSpec {
+        workload: WorkloadTemplate {
+            manifests: vec![manifest],
+        },
+        suspend_dispatching: is_suspended(&binding.spec, cluster),
+        // A volume survives every end of its Work, until the deletion of its template clears this field.
+        preserve_resources_on_deletion: binding.spec.preserve_resources_on_deletion == Some(true)
+            || is_volume(&reference.api_version, &reference.kind),
+    };
+    Ok(work)
+}
+
+/// Calls [`render`] with Karmada's name for the Work.
+///
+/// # Errors
+/// An override policy cannot be applied.
+#[deprecated = "use `render`, which takes a name that is valid and unique"]
+pub fn wanted(
+    metadata: &Value,
+    pruned: &Value,
+    binding: &ResourceBinding,
+    cluster: &ClusterView,
+    overrides: &[Arc<Policy>],
+    completions: &BTreeMap<String, i64>,
+    standing: Option<&Work>,
+) -> Result<Work, OverrideError> {
+    let resource = &binding.spec.resource;
+    let slot = Slot {
+        name: &names::work_name(&resource.kind, &resource.name, &resource.namespace),
+        completions: completions.get(&cluster.name).copied(),
+        standing,
+    };
+    render(metadata, pruned, binding, cluster, overrides, slot)
+}
+
+/// Returns a Job's completions by cluster.
+#[deprecated = "use `jobs::assign`, which knows where the Job has finished"]
+pub fn completions(
+    template: &Value,
+    binding: &ResourceBindingSpec,
+    works: &BTreeMap<String, Work>,
+) -> BTreeMap<String, i64> {
+    let binding = ResourceBinding {
+        spec: binding.clone(),
+        ..ResourceBinding::default()
+    };
+    jobs::assign(template, &binding, works).completions
+}
+
+/// How many replicas a copy asks for once override policies are applied; `None`: it has none, or nobody can say.
+pub fn overridden(
+    template: &Value,
+    binding: &ResourceBindingSpec,
+    cluster: &ClusterView,
+    overrides: &[Arc<Policy>],
+) -> Option<i64> {
+    let mut copy = template.clone();
+    prune(&mut copy);
+    divide(&mut copy, binding, &cluster.name);
+    overrides::apply(&mut copy, overrides.iter().map(Arc::as_ref), cluster).ok()?;
+    replicas(&copy).map(i64::from)
+}
+
+/// Gives a copy its share of the replicas.
+fn divide(manifest: &mut Value, binding: &ResourceBindingSpec, cluster: &str) {
+    let mut targets = binding.clusters.iter();
+    let target = targets.find(|target| target.name == cluster);
+    if let (Some(target), Some(_)) = (target, replicas(manifest)) {
+        revise(manifest, target.replicas);
+    }
+}
+
+/// A pruned copy, stamped with whose it is; `metadata` is the template's.
+pub(super) fn stamped(
+    mut manifest: Value,
+    metadata: &Value,
+    ids: BTreeMap<String, String>,
+    notes: BTreeMap<String, String>,
+) -> Value {
+    let uid = metadata["uid"].as_str().unwrap_or_default();
+    let generation = metadata["generation"].as_i64().unwrap_or_default();
+    let labels = stamp(&mut manifest, "labels");
+    labels.insert(well_known::MANAGED_LABEL.to_owned(), "true".into());
+    labels.extend(ids.into_iter().map(|(key, value)| (key, value.into())));
+    let managed_labels = joined(labels.keys());
+
+    let annotations = stamp(&mut manifest, "annotations");
+    annotations.extend(notes.into_iter().map(|(key, value)| (key, value.into())));
+    annotations.insert(well_known::TEMPLATE_UID_ANNOTATION.to_owned(), uid.into());
+    annotations.insert(
+        well_known::TEMPLATE_GENERATION_ANNOTATION.to_owned(),
+        generation.to_string().into(),
+    );
+    annotations.insert(
+        well_known::MANAGED_LABELS_ANNOTATION.to_owned(),
+        managed_labels.into(),
+    );
+    let own = well_known::MANAGED_ANNOTATIONS_ANNOTATION.to_owned();
+    let managed = joined(annotations.keys().chain(std::iter::once(&own)));
+    annotations.insert(own, managed.into());
+    manifest
+}
+
+fn stamp<'a>(manifest: &'a mut Value, field: &str) -> &'a mut Map<String, Value> {
+    let place = &mut manifest["metadata"][field];
+    if !place.is_object() {
+        *place = json!({});
+    }
+    place.as_object_mut().expect("it was just made an object")
+}
+
+fn joined<'a>(keys: impl Iterator<Item = &'a String>) -> String {
+    let keys = keys.map(String::as_str).collect::<BTreeSet<_>>();
+    keys.into_iter().collect::<Vec<_>>().join(",")
+}
+
+/// An id that is the same whenever the same Work is made for the same binding.
+pub(super) fn derived_id(binding: &str, cluster: &str) -> String {
+    let digest = Sha256::digest(format!("{binding}/{cluster}"));
+    let mut bytes = [0; 16];
+    bytes.copy_from_slice(&digest[..16]);
+    uuid::Builder::from_custom_bytes(bytes)
+        .into_uuid()
+        .to_string()
+}

@@ -1,0 +1,293 @@
+//! Pruning, replicas and aggregated status against answers of the reference implementation
+//! (`tests/data/karmada-vectors`, or the directory that `EVENKEEL_KARMADA_VECTORS` names).
+
+use std::{
+    io::Read,
+    path::{Path, PathBuf},
+};
+
+use evenkeel_propagation::{
+    aggregate::aggregate,
+    dependencies::dependencies,
+    prune::prune,
+    replicas::{replicas, requirements, revise},
+};
+use evenkeel_shared::binding::{AggregatedStatusItem, ReplicaRequirements};
+use serde_json::{Map, Value, json};
+
+fn cases(op: &str) -> Vec<Value> {
+    let folders = match std::env::var_os("EVENKEEL_KARMADA_VECTORS") {
+        Some(other) => vec![PathBuf::from(other)],
+        None => ["karmada-vectors", "karmada-recorded"]
+            .map(|folder| {
+                Path::new(env!("CARGO_MANIFEST_DIR"))
+                    .join("../../tests/data")
+                    .join(folder)
+            })
+            .to_vec(),
+    };
+    let mut text = String::new();
+    for folder in &folders {
+        // Not every topic has more cases.
+        if let Ok(file) = std::fs::File::open(folder.join("interpreter.jsonl.gz")) {
+            flate2::read::GzDecoder::new(file)
+                .read_to_string(&mut text)
+                .expect("vectors are gzip text");
+        }
+    }
+    let cases = text
+        .lines()
+        .map(|line| serde_json::from_str::<Value>(line).expect("a case is JSON"))
+        .filter(|case| case["input"]["op"] == op)
+        .collect::<Vec<_>>();
+    assert!(!cases.is_empty(), "no case of {op}");
+    cases
+}
+
+/// `null`, absent, empty and zero may stand for each other.
+fn bare(value: &Value) -> Value {
+    match value {
+        Value::Object(fields) => {
+            let fields = fields
+                .iter()
+                .map(|(name, value)| (name.clone(), bare(value)))
+                .filter(|(_, value)| {
+                    *value != Value::Null
+                        && *value != json!({})
+                        && *value != json!([])
+                        && *value != json!(0)
+                })
+                .collect::<Map<_, _>>();
+            Value::Object(fields)
+        }
+        Value::Array(items) => items.iter().map(bare).collect(),
+        other => other.clone(),
+    }
+}
+
+/// The reference leaves the second of two generated token secrets that follow each other.
+fn without_tokens(object: &Value) -> Value {
+    let mut object = object.clone();
+    if object["kind"] == "ServiceAccount" {
+        prune(&mut object);
+    }
+    object
+}
+
+/// The reference takes a StatefulSet for observed by the member's own generation, whatever template it is of.
+fn is_observed_otherwise(object: &Value, items: &[AggregatedStatusItem]) -> bool {
+    let is_of_another = |item: &AggregatedStatusItem| {
+        let status = item.status.as_ref();
+        status.is_some_and(|status| {
+            status["resourceTemplateGeneration"] != object["metadata"]["generation"]
+        })
+    };
+    object["kind"] == "StatefulSet" && items.iter().any(is_of_another)
+}
+
+fn report(wrong: &[String]) {
+    assert!(
+        wrong.is_empty(),
+        "{} differ:\n{}",
+        wrong.len(),
+        wrong.join("\n")
+    );
+}
+
+#[test]
+fn templates_are_pruned_as_in_the_reference() {
+    let wrong = cases("prune")
+        .iter()
+        .filter(|case| case["expect"].get("object").is_some())
+        .filter_map(|case| {
+            let mut object = case["input"]["object"].clone();
+            prune(&mut object);
+            let expected = without_tokens(&case["expect"]["object"]);
+            (bare(&object) != bare(&expected)).then(|| {
+                format!(
+                    "{}: expected {}, got {object}",
+                    case["id"], case["expect"]["object"]
+                )
+            })
+        })
+        .collect::<Vec<_>>();
+    report(&wrong);
+}
+
+#[test]
+fn all_generated_token_secrets_are_pruned() {
+    let mut object = json!({"kind": "ServiceAccount", "metadata": {"name": "x"},
+        "secrets": [{"name": "x-token-1"}, {"name": "x-token-2"}, {}, {"name": "keep"}]});
+    prune(&mut object);
+    assert_eq!(object["secrets"], json!([{}, {"name": "keep"}]));
+}
+
+#[test]
+fn replicas_and_what_one_needs_are_read_as_in_the_reference() {
+    let wrong = cases("replicas")
+        .iter()
+        .filter_map(|case| {
+            let object = &case["input"]["object"];
+            let (got, needs) = (replicas(object), requirements(object));
+            let expect = &case["expect"];
+            let same = if expect.get("error").is_some() {
+                // A kind without replicas; or an object that no server accepts, which asks for none.
+                got.unwrap_or(0) == 0
+            } else {
+                let expected: Option<ReplicaRequirements> =
+                    serde_json::from_value(expect["replicaRequirements"].clone())
+                        .expect("requirements decode");
+                got.map(i64::from) == expect["replicas"].as_i64()
+                    && bare(&json!(needs.unwrap_or_default()))
+                        == bare(&json!(expected.unwrap_or_default()))
+            };
+            (!same).then(|| format!("{case}: got {got:?} {:?}", requirements(object)))
+        })
+        .collect::<Vec<_>>();
+    report(&wrong);
+}
+
+#[test]
+fn what_is_mentioned_is_found_as_in_the_reference() {
+    let wrong = cases("dependencies")
+        .iter()
+        .filter_map(|case| {
+            let object = &case["input"]["object"];
+            let got = dependencies(object);
+            // A certificate without a secret is the default one, and no fault: the reference fails on it.
+            let default_certificate = object["kind"] == "Ingress"
+                && object["spec"]["tls"]
+                    .as_array()
+                    .is_some_and(|tls| tls.iter().any(|tls| tls["secretName"].is_null()));
+            let same = match case["expect"].get("error") {
+                Some(_) => got.is_none() || default_certificate,
+                None => bare(&json!(got)) == bare(&case["expect"]["dependencies"]),
+            };
+            (!same).then(|| format!("{case}: got {got:?}"))
+        })
+        .collect::<Vec<_>>();
+    report(&wrong);
+}
+
+#[test]
+fn the_same_kinds_have_rules_as_in_the_reference() {
+    // Here a rule holds for a kind in every version. No Kubernetes serves another one any more, so no template has it.
+    let served = [
+        "apps/v1",
+        "batch/v1",
+        "multicluster.x-k8s.io/v1alpha1",
+        "networking.k8s.io/v1",
+        "v1",
+    ];
+    let wrong = cases("hooks")
+        .iter()
+        .filter(|case| {
+            let version = case["input"]["apiVersion"].as_str().unwrap_or_default();
+            served.contains(&version)
+        })
+        .filter_map(|case| {
+            let input = &case["input"];
+            let object = json!({"apiVersion": input["apiVersion"], "kind": input["kind"],
+                "metadata": {"name": "x", "namespace": "n"}, "spec": {}});
+            let operations = case["expect"]["operations"].to_string();
+            let has = |operation: &str| operations.contains(operation);
+            let ours = [replicas(&object).is_some(), dependencies(&object).is_some()];
+            let theirs = [has("InterpretReplica"), has("InterpretDependency")];
+            (ours != theirs).then(|| format!("{case}: {ours:?}"))
+        })
+        .collect::<Vec<_>>();
+    report(&wrong);
+}
+
+#[test]
+fn copies_are_revised_as_in_the_reference() {
+    let wrong = cases("reviseReplica")
+        .iter()
+        .filter_map(|case| {
+            let mut object = case["input"]["object"].clone();
+            let replicas = case["input"]["replicas"].as_i64().unwrap_or_default();
+            revise(
+                &mut object,
+                i32::try_from(replicas).expect("a number of replicas"),
+            );
+            // Where the reference has an error (no rule, or no number), the copy stays as it is.
+            let expected = match case["expect"].get("error") {
+                Some(_) => &case["input"]["object"],
+                None => &case["expect"]["object"],
+            };
+            (object != *expected).then(|| format!("{case}: got {object}"))
+        })
+        .collect::<Vec<_>>();
+    report(&wrong);
+}
+
+#[test]
+fn status_is_aggregated_as_in_the_reference() {
+    let now = "2026-01-02T03:04:05Z".parse().unwrap();
+    let cases = cases("aggregateStatus");
+    let wrong = cases
+        .iter()
+        .filter(|case| case["expect"].get("error").is_none())
+        .filter_map(|case| {
+            let object = &case["input"]["object"];
+            let items: Vec<AggregatedStatusItem> =
+                serde_json::from_value(case["input"]["items"].clone()).expect("items decode");
+            if is_observed_otherwise(object, &items) {
+                return None;
+            }
+            let got = aggregate(object, &items, now);
+            let says = |status: &Value| bare(&json!({ "status": status }));
+            if got.is_none() != (case["expect"]["sameObject"] == true) {
+                let status = &case["expect"]["status"];
+                // Where nothing but what says nothing would be written, nothing is.
+                if got.is_some() || says(status) != says(&object["status"]) {
+                    return Some(format!("{}: written or not: {got:?}", case["id"]));
+                }
+            }
+            let standing = got.clone().unwrap_or_else(|| object["status"].clone());
+            let expected = serde_json::from_str::<Value>(
+                &case["expect"]["status"]
+                    .to_string()
+                    .replace("<now>", "2026-01-02T03:04:05Z"),
+            )
+            .unwrap();
+            (says(&standing) != says(&expected)).then(|| {
+                format!(
+                    "{} {}: expected {expected}, got {standing}; items {}",
+                    case["id"], object["kind"], case["input"]["items"]
+                )
+            })
+        })
+        .collect::<Vec<_>>();
+    report(&wrong);
+}
+
+#[test]
+fn a_stateful_set_is_observed_when_its_copies_are_of_the_templates_generation() {
+    let now = "2026-01-02T03:04:05Z".parse().unwrap();
+    let object = json!({"kind": "StatefulSet", "metadata": {"generation": 9}});
+    let items = |generation: i64| -> Vec<AggregatedStatusItem> {
+        serde_json::from_value(json!([{"clusterName": "m1", "status": {"replicas": 1,
+            "generation": 1, "observedGeneration": 1, "resourceTemplateGeneration": generation}}]))
+        .unwrap()
+    };
+    let behind = aggregate(&object, &items(8), now).unwrap();
+    assert_eq!(behind["observedGeneration"], Value::Null);
+    let there = aggregate(&object, &items(9), now).unwrap();
+    assert_eq!(there["observedGeneration"], 9);
+}
+
+#[test]
+fn aggregating_twice_changes_nothing() {
+    let now = "2026-01-02T03:04:05Z".parse().unwrap();
+    let later = "2026-01-02T03:05:05Z".parse().unwrap();
+    for case in cases("aggregateStatus") {
+        let mut object = case["input"]["object"].clone();
+        let items: Vec<AggregatedStatusItem> =
+            serde_json::from_value(case["input"]["items"].clone()).expect("items decode");
+        if let Some(status) = aggregate(&object, &items, now) {
+            object["status"] = status;
+            assert_eq!(aggregate(&object, &items, later), None, "{}", case["id"]);
+        }
+    }
+}

@@ -1,0 +1,3 @@
+//! What every controller runs on.
+
+pub mod queue;

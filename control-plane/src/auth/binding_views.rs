@@ -1,0 +1,103 @@
+//! Whoever may read a binding may read what is made of it.
+
+use std::sync::Arc;
+
+use evenkeel_api::auth::{Attributes, Authorizer, Decision, UserInfo};
+
+const BINDINGS: (&str, &str) = ("work.karmada.io", "resourcebindings");
+const CLUSTER_BINDINGS: (&str, &str) = ("work.karmada.io", "clusterresourcebindings");
+
+/// What a kind is made of, as group and plural.
+fn source(group: &str, resource: &str) -> Option<(&'static str, &'static str)> {
+    Some(match (group, resource) {
+        ("placement.evenkeel.io", "placementexplanations") => BINDINGS,
+        ("placement.evenkeel.io", "clusterplacementexplanations") => CLUSTER_BINDINGS,
+        ("multicluster.x-k8s.io" | "cluster.open-cluster-management.io", "placementdecisions") => {
+            BINDINGS
+        }
+        _ => return None,
+    })
+}
+
+/// Asks another authorizer for the binding in the place of what is made of it.
+pub struct ReaderAuthorizer {
+    rules: Arc<dyn Authorizer>,
+}
+
+impl ReaderAuthorizer {
+    pub fn new(rules: Arc<dyn Authorizer>) -> Self {
+        Self { rules }
+    }
+
+    fn of_source(attributes: &Attributes) -> Option<Attributes> {
+        let (group, resource) = source(&attributes.group, &attributes.resource)?;
+        let reads = matches!(attributes.verb.as_str(), "get" | "list" | "watch");
+        reads.then(|| Attributes {
+            group: group.to_owned(),
+            resource: resource.to_owned(),
+            ..attributes.clone()
+        })
+    }
+}
+
+impl Authorizer for ReaderAuthorizer {
+    fn authorize(&self, user: &UserInfo, attributes: &Attributes) -> Decision {
+        match Self::of_source(attributes) {
+            Some(attributes) => self.rules.authorize(user, &attributes),
+            None => Decision::NoOpinion,
+        }
+    }
+
+    fn why_allowed(&self, user: &UserInfo, attributes: &Attributes) -> String {
+        Self::of_source(attributes).map_or_else(String::new, |attributes| {
+            self.rules.why_allowed(user, &attributes)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Allows what one attribute says.
+    struct Only(&'static str, &'static str);
+
+    impl Authorizer for Only {
+        fn authorize(&self, _: &UserInfo, attributes: &Attributes) -> Decision {
+            if (attributes.resource.as_str(), attributes.namespace.as_str()) == (self.0, self.1) {
+                Decision::Allow
+            } else {
+                Decision::NoOpinion
+            }
+        }
+    }
+
+    #[test]
+    fn an_explanation_is_read_by_whoever_reads_the_binding() {
+        let authorizer = ReaderAuthorizer::new(Arc::new(Only("resourcebindings", "shop")));
+        let group = "placement.evenkeel.io";
+        for (verb, group, resource, namespace, allowed) in [
+            ("get", group, "placementexplanations", "shop", true),
+            ("list", group, "placementexplanations", "shop", true),
+            ("list", group, "placementexplanations", "", false),
+            ("get", group, "clusterplacementexplanations", "shop", false),
+            ("create", group, "placementexplanations", "shop", false),
+            ("get", "work.karmada.io", "resourcebindings", "shop", false),
+        ] {
+            let attributes = Attributes {
+                verb: verb.into(),
+                group: group.into(),
+                resource: resource.into(),
+                namespace: namespace.into(),
+                ..Attributes::default()
+            };
+            let decision = authorizer.authorize(&UserInfo::default(), &attributes);
+            let expected = if allowed {
+                Decision::Allow
+            } else {
+                Decision::NoOpinion
+            };
+            assert_eq!(decision, expected, "{verb} {resource} {namespace}");
+        }
+    }
+}

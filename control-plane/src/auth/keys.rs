@@ -1,0 +1,71 @@
+//! Keeps the keys of service accounts' tokens: made at the first start, followed by a new one in time.
+
+use std::{sync::Arc, time::Duration};
+
+use evenkeel_api::{
+    auth::{Clock, serviceaccount::keys},
+    kind::Kind,
+    loopback::Client,
+    status::Failure,
+};
+use serde_json::Value;
+use tokio::time::MissedTickBehavior;
+use tokio_util::sync::CancellationToken;
+
+const PERIOD: Duration = Duration::from_hours(1);
+
+/// Brings the keys into the state that they should have now.
+///
+/// # Errors
+/// They cannot be read or written.
+pub async fn settle(client: &Client, clock: &Clock) -> Result<(), Failure> {
+    let secrets = secrets(client)?;
+    let standing = match client
+        .get(&secrets, Some(keys::NAMESPACE), keys::NAME)
+        .await
+    {
+        Ok(secret) => secret,
+        Err(failure) if failure.reason == "NotFound" => Value::Null,
+        Err(failure) => return Err(failure),
+    };
+    let next =
+        keys::settle(&standing, clock()).map_err(|error| Failure::internal(error.to_string()))?;
+    let Some(next) = next else {
+        return Ok(());
+    };
+    let written = if standing.is_null() {
+        client.create(&secrets, Some(keys::NAMESPACE), next).await
+    } else {
+        client.update(&secrets, Some(keys::NAMESPACE), next).await
+    };
+    match written {
+        // Another replica was quicker.
+        Err(failure) if matches!(failure.reason, "AlreadyExists" | "Conflict") => Ok(()),
+        Err(failure) => Err(failure),
+        Ok(_) => {
+            tracing::info!("the tokens of service accounts have a new key");
+            Ok(())
+        }
+    }
+}
+
+fn secrets(client: &Client) -> Result<Arc<Kind>, Failure> {
+    let table = client.server().registry().table();
+    let secrets = table.find_kind("", "Secret").cloned();
+    secrets.ok_or_else(|| Failure::internal("the kind Secret is not served"))
+}
+
+/// Looks after the keys until `stop`.
+pub async fn run(client: Client, clock: Clock, stop: CancellationToken) {
+    let mut ticks = tokio::time::interval(PERIOD);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            () = stop.cancelled() => return,
+            _ = ticks.tick() => {}
+        }
+        if let Err(failure) = settle(&client, &clock).await {
+            tracing::warn!(error = %failure.message, "the keys of service accounts' tokens stay as they are");
+        }
+    }
+}

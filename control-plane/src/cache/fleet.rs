@@ -1,0 +1,551 @@
+//! The clusters in memory: each reduced to what controllers look at, parsed once per change.
+//!
+//! A busy agent writes its status every few seconds, and nearly all of it (counts, summaries) decides nothing. Whoever
+//! subscribes is told of a cluster only when its summary changed.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    hash::{DefaultHasher, Hash, Hasher},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use evenkeel_placement::{
+    fleet::{Apis, ClusterView},
+    topology::Topology,
+};
+use evenkeel_runtime::queue::Due;
+use evenkeel_shared::{
+    cluster::{
+        ApiEnablement, Cluster, ClusterSpec, ClusterStatus, ResourceModel, ResourceSummary,
+        SyncMode,
+    },
+    well_known,
+};
+use evenkeel_store::{EventKind, Object, Resource, Scope, Store};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta, Time};
+use parking_lot::{Mutex, RwLock};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use tokio::{sync::watch, time::Instant};
+use tokio_util::sync::CancellationToken;
+
+use crate::controllers::cluster_health::{
+    evaluate::{Mode, Ready},
+    tracker::Standing,
+};
+
+/// The store's name for clusters.
+pub fn resource() -> Resource {
+    Resource::new("cluster.karmada.io", "clusters")
+}
+
+/// What controllers look at of a cluster.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Summary {
+    pub uid: Arc<str>,
+    pub mode: Mode,
+    /// Status by type, of all conditions.
+    pub conditions: BTreeMap<String, String>,
+    /// The Ready condition; `None`: there is none.
+    pub ready: Option<Condition>,
+    /// Being deleted.
+    pub terminating: bool,
+    /// It holds this program's finalizer.
+    pub held: bool,
+    /// As on the object.
+    pub taints: Vec<k8s_openapi::api::core::v1::Taint>,
+    /// For placement.
+    pub view: Arc<ClusterView>,
+}
+
+impl Summary {
+    pub fn readiness(&self) -> Ready {
+        self.ready
+            .as_ref()
+            .map_or(Ready::Never, |ready| Ready::from_status(&ready.status))
+    }
+
+    /// Whether nothing but its room differs.
+    fn is_alike(&self, other: &Self) -> bool {
+        let Self {
+            uid,
+            mode,
+            conditions,
+            ready,
+            terminating,
+            held,
+            taints,
+            view,
+        } = self;
+        *uid == other.uid
+            && *mode == other.mode
+            && *conditions == other.conditions
+            && *ready == other.ready
+            && *terminating == other.terminating
+            && *held == other.held
+            && *taints == other.taints
+            && view.is_alike(&other.view)
+    }
+
+    pub fn standing(&self) -> Standing {
+        Standing {
+            uid: Arc::clone(&self.uid),
+            mode: self.mode,
+            ready: self.readiness(),
+        }
+    }
+}
+
+/// Fewer clusters than this are not worth a thread.
+const LEAST_SHARE: usize = 1000;
+
+/// How many different lists of node sizes are looked through to find one's own.
+const SHARED_MODELS: usize = 32;
+
+/// Every cluster as placement sees it, sorted by name.
+pub type Views = Arc<[Arc<ClusterView>]>;
+
+/// All clusters, by name.
+#[derive(Default)]
+pub struct Fleet {
+    clusters: RwLock<BTreeMap<Arc<str>, Arc<Summary>>>,
+    /// What placement sees of them, from the first that asks until one of them changes. Locked after `clusters`.
+    views: Mutex<Option<Views>>,
+    /// See [`census`](Self::census): from the first that asks until more than the room of one changes. Locked after `clusters`.
+    census: Mutex<Option<(usize, usize)>>,
+    /// Counts what may have brought room, changed with the clusters themselves.
+    changes: AtomicU64,
+    subscribers: Mutex<Vec<Due<Arc<str>>>>,
+    synced: watch::Sender<bool>,
+    /// When clusters turned Ready, of those for which that was seen.
+    turned: Mutex<HashMap<Arc<str>, Instant>>,
+    /// Counts changes of what clusters have room for, and of nothing else of them.
+    room: watch::Sender<u64>,
+    /// When that changed, by cluster.
+    reported: Mutex<HashMap<Arc<str>, Instant>>,
+    /// Their nodes, by the name of the cluster, which may not be there yet.
+    topologies: RwLock<HashMap<Arc<str>, Arc<Topology>>>,
+    /// Lists of what clusters serve, by the hash of their text: most clusters share one.
+    apis: Mutex<HashMap<u64, Arc<Apis>>>,
+    /// Node sizes of clusters, at most [`SHARED_MODELS`] of them: most clusters share one list.
+    models: Mutex<Vec<Arc<[ResourceModel]>>>,
+}
+
+impl Fleet {
+    pub fn get(&self, name: &str) -> Option<Arc<Summary>> {
+        self.clusters.read().get(name).cloned()
+    }
+
+    /// The names of all.
+    pub fn names(&self) -> Vec<Arc<str>> {
+        self.clusters.read().keys().cloned().collect()
+    }
+
+    pub fn len(&self) -> usize {
+        self.clusters.read().len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.clusters.read().is_empty()
+    }
+
+    /// Every cluster as placement sees it, sorted by name; and a number that grows when one of them may have got room.
+    pub fn views(&self) -> (Views, u64) {
+        let clusters = self.clusters.read();
+        let mut known = self.views.lock();
+        let views = known.get_or_insert_with(|| {
+            let views = clusters.values();
+            views.map(|summary| Arc::clone(&summary.view)).collect()
+        });
+        (Arc::clone(views), self.changes.load(Ordering::Acquire))
+    }
+
+    /// How many clusters are Ready, and of how many that ever were judged and are to stay.
+    pub fn census(&self) -> (usize, usize) {
+        let clusters = self.clusters.read();
+        let judged = clusters
+            .values()
+            .filter(|summary| !summary.terminating && summary.readiness() != Ready::Never);
+        *self.census.lock().get_or_insert_with(|| {
+            judged.fold((0, 0), |(ready, all), summary| {
+                let is_ready = summary.readiness() == Ready::True;
+                (ready + usize::from(is_ready), all + 1)
+            })
+        })
+    }
+
+    /// When a cluster last turned Ready, if that was seen.
+    pub fn turned(&self, name: &str) -> Option<Instant> {
+        self.turned.lock().get(name).copied()
+    }
+
+    /// Changes of what clusters have room for. They move nothing that has a place; who waits for room looks again.
+    pub fn room(&self) -> watch::Receiver<u64> {
+        self.room.subscribe()
+    }
+
+    /// How long a cluster's report of its room has been as it is; `None`: it has none.
+    pub fn reported(&self, name: &str) -> Option<Duration> {
+        self.reported.lock().get(name).map(Instant::elapsed)
+    }
+
+    /// Whether the store's clusters have been read.
+    pub fn is_synced(&self) -> bool {
+        *self.synced.borrow()
+    }
+
+    /// Until the store's clusters have been read.
+    pub async fn synced(&self) {
+        // The sender lives as long as this; it cannot be gone.
+        let _ = self.synced.subscribe().wait_for(|synced| *synced).await;
+    }
+
+    /// The names of clusters that change from now on, and of all that are there.
+    pub fn subscribe(&self) -> Due<Arc<str>> {
+        let due = Due::default();
+        let mut subscribers = self.subscribers.lock();
+        due.mark_all(self.clusters.read().keys().cloned());
+        // Controllers come and go with the leadership.
+        subscribers.retain(|subscriber| !subscriber.is_abandoned());
+        subscribers.push(due.clone());
+        due
+    }
+
+    /// Follows the store until `stop`.
+    pub async fn run(&self, store: Store, stop: CancellationToken) {
+        loop {
+            let (listing, mut events) = store.list_and_watch(&Scope::all(resource()));
+            self.replace(&listing.objects);
+            self.synced.send_replace(true);
+            loop {
+                tokio::select! {
+                    () = stop.cancelled() => return,
+                    event = events.next() => match event {
+                        None => return,
+                        Some(Ok(event)) => match event.kind {
+                            EventKind::Deleted => self.remove(event.object.key.name()),
+                            EventKind::Added | EventKind::Modified => self.put(&event.object),
+                        },
+                        // Too slow for a storm of changes: what counts is what is there now.
+                        Some(Err(_)) => break,
+                    },
+                }
+            }
+        }
+    }
+
+    fn replace(&self, objects: &[Arc<Object>]) {
+        let present = objects
+            .iter()
+            .map(|object| object.key.name())
+            .collect::<std::collections::HashSet<_>>();
+        let gone = self
+            .clusters
+            .read()
+            .keys()
+            .filter(|name| !present.contains(name.as_ref()))
+            .cloned()
+            .collect::<Vec<_>>();
+        for name in gone {
+            self.remove(&name);
+        }
+        // Nothing is decided before all are read: a large fleet gets all processors for it.
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        let mut shares = objects.chunks(objects.len().div_ceil(processors).max(LEAST_SHARE));
+        let read = |share: &[Arc<Object>]| share.iter().for_each(|object| self.put(object));
+        std::thread::scope(|threads| {
+            let own = shares.next().unwrap_or_default();
+            for share in shares {
+                threads.spawn(move || read(share));
+            }
+            read(own);
+        });
+    }
+
+    /// Takes over what the nodes of a cluster are like; `None`: nobody reports them.
+    pub fn lay(&self, name: &str, topology: Option<Topology>) {
+        let mut topologies = self.topologies.write();
+        let known = topologies.get(name).map(Arc::as_ref);
+        if known == topology.as_ref() {
+            return;
+        }
+        match topology {
+            Some(topology) => topologies.insert(name.into(), Arc::new(topology)),
+            None => topologies.remove(name),
+        };
+        drop(topologies);
+        self.take(&name.into(), None);
+    }
+
+    fn put(&self, object: &Object) {
+        let name: Arc<str> = object.key.name().into();
+        let summary = match self.summarize(&object.json) {
+            Ok(summary) => summary,
+            Err(error) => {
+                // Validation keeps such objects out; one from an older version may still be there.
+                tracing::warn!(cluster = %name, %error, "a cluster cannot be read and is left alone");
+                self.remove(&name);
+                return;
+            }
+        };
+        self.take(&name, Some(summary));
+    }
+
+    /// Puts a summary in the place of the one before, with the nodes as they are known now; `None`: only these are new.
+    fn take(&self, name: &Arc<str>, summary: Option<Summary>) {
+        let (before, summary, is_alike, room_differs) = {
+            let mut clusters = self.clusters.write();
+            let standing = || Some(Summary::clone(clusters.get(name)?));
+            let Some(mut summary) = summary.or_else(standing) else {
+                return;
+            };
+            // Read while nobody else writes clusters: the last one to come takes the latest of both.
+            let topology = self.topologies.read().get(name).cloned();
+            if summary.view.topology != topology {
+                Arc::make_mut(&mut summary.view).topology = topology;
+            }
+            let summary = Arc::new(summary);
+            let before = clusters.insert(Arc::clone(name), Arc::clone(&summary));
+            *self.views.lock() = None;
+            let is_alike = before.as_ref().is_some_and(|one| one.is_alike(&summary));
+            let room_differs = before.as_ref().is_none_or(|one| {
+                one.view.resources != summary.view.resources
+                    || one.view.topology != summary.view.topology
+            });
+            if !is_alike {
+                *self.census.lock() = None;
+            }
+            if !is_alike || room_differs {
+                self.changes.fetch_add(1, Ordering::AcqRel);
+            }
+            (before, summary, is_alike, room_differs)
+        };
+        let room = before.as_ref().and_then(|one| one.view.resources.as_ref());
+        if room != summary.view.resources.as_ref() {
+            let mut reported = self.reported.lock();
+            reported.insert(Arc::clone(name), Instant::now());
+        }
+        let was_ready = before
+            .as_ref()
+            .is_none_or(|before| before.readiness() == Ready::True);
+        if !was_ready && summary.readiness() == Ready::True {
+            self.turned.lock().insert(Arc::clone(name), Instant::now());
+        }
+        if !is_alike {
+            self.tell(name);
+        } else if room_differs {
+            self.room.send_modify(|changes| *changes += 1);
+        }
+    }
+
+    fn remove(&self, name: &str) {
+        self.reported.lock().remove(name);
+        self.turned.lock().remove(name);
+        let removed = {
+            let mut clusters = self.clusters.write();
+            *self.views.lock() = None;
+            *self.census.lock() = None;
+            clusters.remove_entry(name)
+        };
+        if let Some((name, _)) = removed {
+            self.tell(&name);
+        }
+    }
+
+    fn tell(&self, name: &Arc<str>) {
+        for subscriber in self.subscribers.lock().iter() {
+            subscriber.mark(Arc::clone(name));
+        }
+    }
+
+    /// Reduces a Cluster's JSON.
+    pub fn summarize(&self, json: &[u8]) -> Result<Summary, serde_json::Error> {
+        // That it is UTF-8 is seen faster for all of it than string by string.
+        let json = std::str::from_utf8(json).map_err(serde::de::Error::custom)?;
+        let slim: Slim<'_> = serde_json::from_str(json)?;
+        let finalizers = slim.metadata.finalizers.unwrap_or_default();
+        let uid = slim.metadata.uid.unwrap_or_default();
+        let apis = match slim.status.api_enablements {
+            Some(text) => self.apis(text.get())?,
+            None => Arc::default(),
+        };
+        let cluster = Cluster {
+            metadata: ObjectMeta {
+                name: slim.metadata.name,
+                labels: slim.metadata.labels,
+                deletion_timestamp: slim.metadata.deletion_timestamp,
+                ..ObjectMeta::default()
+            },
+            spec: slim.spec,
+            status: Some(ClusterStatus {
+                conditions: slim.status.conditions.unwrap_or_default(),
+                resource_summary: slim.status.resource_summary,
+                ..ClusterStatus::default()
+            }),
+        };
+        let mut view = ClusterView::of(&cluster);
+        view.apis = apis;
+        if let Some(resources) = view.resources.as_mut().and_then(Arc::get_mut) {
+            self.share(&mut resources.models);
+        }
+        Ok(Summary {
+            uid: uid.into(),
+            mode: match &cluster.spec.sync_mode {
+                Some(SyncMode::Push) => Mode::Push,
+                _ => Mode::Pull,
+            },
+            conditions: cluster
+                .status
+                .iter()
+                .flat_map(|status| &status.conditions)
+                .map(|condition| (condition.type_.clone(), condition.status.clone()))
+                .collect(),
+            ready: cluster.condition(well_known::READY).cloned(),
+            terminating: view.terminating,
+            held: finalizers
+                .iter()
+                .any(|name| name == well_known::CLUSTER_FINALIZER),
+            taints: cluster.spec.taints,
+            view: Arc::new(view),
+        })
+    }
+
+    /// Puts the list that another cluster has already in the place of one that is equal.
+    fn share(&self, models: &mut Arc<[ResourceModel]>) {
+        let mut known = self.models.lock();
+        if let Some(same) = known.iter().find(|known| *known == models) {
+            models.clone_from(same);
+            return;
+        }
+        if known.len() >= SHARED_MODELS {
+            // Lists that no cluster has any more.
+            known.retain(|models| Arc::strong_count(models) > 1);
+        }
+        if known.len() < SHARED_MODELS {
+            known.push(Arc::clone(models));
+        }
+    }
+
+    /// The list that this text is, shared with every cluster that has the same.
+    fn apis(&self, text: &str) -> Result<Arc<Apis>, serde_json::Error> {
+        let mut hasher = DefaultHasher::new();
+        text.hash(&mut hasher);
+        let hash = hasher.finish();
+        if let Some(known) = self.apis.lock().get(&hash) {
+            return Ok(Arc::clone(known));
+        }
+        let groups: Vec<ApiEnablement> = serde_json::from_str(text)?;
+        let apis = groups
+            .iter()
+            .flat_map(|group| {
+                group
+                    .resources
+                    .iter()
+                    .map(|resource| (group.group_version.clone(), resource.kind.clone()))
+            })
+            .collect::<Apis>();
+        let apis = Arc::new(apis);
+        let mut known = self.apis.lock();
+        // Lists that no cluster has any more.
+        known.retain(|_, apis| Arc::strong_count(apis) > 1);
+        known.insert(hash, Arc::clone(&apis));
+        Ok(apis)
+    }
+}
+
+/// The parts of a Cluster's JSON that are parsed: managedFields, for one, are not.
+#[derive(Deserialize)]
+struct Slim<'a> {
+    metadata: SlimMetadata,
+    #[serde(default)]
+    spec: ClusterSpec,
+    #[serde(default, borrow)]
+    status: SlimStatus<'a>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct SlimMetadata {
+    name: Option<String>,
+    uid: Option<String>,
+    labels: Option<BTreeMap<String, String>>,
+    finalizers: Option<Vec<String>>,
+    deletion_timestamp: Option<Time>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct SlimStatus<'a> {
+    conditions: Option<Vec<Condition>>,
+    resource_summary: Option<ResourceSummary>,
+    #[serde(borrow)]
+    api_enablements: Option<&'a RawValue>,
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// It is kept from one question to the next, and never longer than it is true.
+    #[test]
+    fn the_list_of_clusters_is_that_of_now() {
+        let fleet = Fleet::default();
+        let put = |name: &str, region: &str| {
+            let cluster = json!({"metadata": {"name": name}, "spec": {"region": region}});
+            let summary = fleet.summarize(cluster.to_string().as_bytes());
+            fleet.take(&name.into(), Some(summary.expect("a cluster")));
+        };
+        let places = || -> Vec<String> {
+            let (views, _) = fleet.views();
+            let views = views.iter();
+            views
+                .map(|view| format!("{} in {}", view.name, view.region))
+                .collect()
+        };
+        assert_eq!(places(), [""; 0]);
+        put("beta", "west");
+        put("alpha", "east");
+        assert_eq!(places(), ["alpha in east", "beta in west"]);
+        put("alpha", "north");
+        assert_eq!(places(), ["alpha in north", "beta in west"]);
+        fleet.remove("beta");
+        assert_eq!(places(), ["alpha in north"]);
+        let (first, _) = fleet.views();
+        assert!(Arc::ptr_eq(&first, &fleet.views().0));
+    }
+
+    #[test]
+    fn subscribers_of_earlier_leaderships_are_let_go() {
+        let fleet = Fleet::default();
+        let _lasting = fleet.subscribe();
+        for _ in 0..10 {
+            let _of_a_term = fleet.subscribe();
+            assert_eq!(fleet.subscribers.lock().len(), 2);
+        }
+    }
+
+    #[test]
+    fn the_census_is_that_of_now() {
+        let fleet = Fleet::default();
+        for (name, status, census) in [
+            ("a", "True", (1, 1)),
+            ("b", "True", (2, 2)),
+            ("a", "Unknown", (1, 2)),
+        ] {
+            let ready = json!({"type": "Ready", "status": status, "reason": "", "message": "",
+                "lastTransitionTime": "2026-01-01T00:00:00Z"});
+            let cluster = json!({"metadata": {"name": name}, "status": {"conditions": [ready]}});
+            let summary = fleet.summarize(cluster.to_string().as_bytes());
+            fleet.take(&name.into(), Some(summary.expect("a cluster")));
+            assert_eq!(fleet.census(), census);
+        }
+        fleet.remove("b");
+        assert_eq!(fleet.census(), (0, 1));
+    }
+}

@@ -1,0 +1,4 @@
+//! Caches of stored objects that several controllers and the admission share.
+
+pub mod fleet;
+pub mod topology;

@@ -1,0 +1,212 @@
+//! What the nodes of each cluster are like, for placement: the cells that its agent reports, and the pools of a hosted
+//! cluster that have no nodes yet.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use evenkeel_hosted::cells::{self, cells};
+use evenkeel_placement::topology::{Cell, Topology};
+use evenkeel_shared::{hosted::Provider, topology::ClusterTopologySpec};
+use evenkeel_store::{Key, Object, Resource, Scope, Store};
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::sync::oneshot;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use super::fleet::Fleet;
+
+/// Pods that a node takes where nobody says how many: the kubelet's own limit.
+const PODS_OF_A_NODE: u64 = 110;
+
+fn reported() -> Resource {
+    Resource::new("topology.evenkeel.io", "clustertopologies")
+}
+
+fn hosted() -> Resource {
+    Resource::new("hosted.evenkeel.io", "hostedclusters")
+}
+
+/// Keeps the fleet's topologies as the store has them, until `stop`. Returns when what is there has been read: what is
+/// placed before that would not know the nodes.
+pub async fn follow(
+    store: &Store,
+    fleet: &Arc<Fleet>,
+    tasks: &TaskTracker,
+    stop: &CancellationToken,
+) {
+    for resource in [reported(), hosted()] {
+        let topologies = Topologies {
+            store: store.clone(),
+            fleet: Arc::clone(fleet),
+        };
+        let (read, is_read) = oneshot::channel();
+        let stop = stop.clone();
+        tasks.spawn(async move { topologies.run(resource, read, stop).await });
+        // It reads before it waits for anything; if it was stopped, so is whoever asks.
+        let _ = is_read.await;
+    }
+}
+
+struct Topologies {
+    store: Store,
+    fleet: Arc<Fleet>,
+}
+
+impl Topologies {
+    async fn run(&self, resource: Resource, read: oneshot::Sender<()>, stop: CancellationToken) {
+        let scope = Scope::all(resource);
+        let mut read = Some(read);
+        loop {
+            let (listing, mut events) = self.store.list_and_watch(&scope);
+            for object in &listing.objects {
+                self.look(object.key.name());
+            }
+            drop(listing);
+            if let Some(read) = read.take() {
+                let _ = read.send(());
+            } else {
+                // What was deleted while events were lost is not in the list.
+                for name in self.fleet.names() {
+                    self.look(&name);
+                }
+            }
+            loop {
+                let event = tokio::select! {
+                    () = stop.cancelled() => return,
+                    event = events.next() => event,
+                };
+                match event {
+                    None => return,
+                    Some(Err(_)) => break,
+                    Some(Ok(event)) => self.look(event.object.key.name()),
+                }
+            }
+        }
+    }
+
+    /// Takes over what the store says of a cluster now.
+    fn look(&self, name: &str) {
+        let read = |resource| self.store.get(&Key::new(resource, None, name));
+        let spec = read(reported()).and_then(|object| spec_of(&object));
+        let pools = read(hosted()).map(|object| pools_of(&object));
+        let topology = spec.map(|spec| join(&spec, &pools.unwrap_or_default()));
+        self.fleet.lay(name, topology);
+    }
+}
+
+/// `None` for one that cannot be read: validation keeps such objects out.
+fn spec_of(object: &Object) -> Option<ClusterTopologySpec> {
+    #[derive(Deserialize)]
+    struct Slim {
+        spec: ClusterTopologySpec,
+    }
+    let slim: Slim = serde_json::from_slice(&object.json).ok()?;
+    Some(slim.spec)
+}
+
+/// The pools of a hosted cluster, as its cloud shows them.
+fn pools_of(object: &Object) -> Vec<cells::Cell> {
+    let Ok(hosted) = serde_json::from_slice::<Value>(&object.json) else {
+        return Vec::new();
+    };
+    let Some((provider, _)) = Provider::of(&hosted["spec"]) else {
+        return Vec::new();
+    };
+    let status = &hosted["status"][provider.status_field()];
+    let zones: BTreeMap<String, Vec<String>> =
+        Deserialize::deserialize(&status["poolZones"]).unwrap_or_default();
+    cells(provider, &status["upstreamSpec"], &zones)
+}
+
+/// What is reported, and a cell for each zone of each pool that has no nodes and would get some for pods.
+fn join(spec: &ClusterTopologySpec, pools: &[cells::Cell]) -> Topology {
+    let mut topology = Topology::of(spec);
+    // Nodes are of a pool if they look like its nodes in all that is reported of them.
+    let has_nodes = |pool: &cells::Cell| {
+        let looks = |cell: &evenkeel_shared::topology::Cell| {
+            let mut labels = pool.labels.iter();
+            cell.nodes > 0
+                && labels.all(|(key, value)| {
+                    !spec.node_labels.contains(key) || cell.labels.get(key) == Some(value)
+                })
+        };
+        spec.cells.iter().any(looks)
+    };
+    let is_empty = |pool: &str| {
+        let mut cells = pools.iter().filter(|cell| cell.pool == pool);
+        cells.all(|cell| match cell.wanted {
+            Some(nodes) => nodes == 0,
+            None => !has_nodes(cell),
+        })
+    };
+    for pool in pools {
+        let most = pool.most.unwrap_or(0);
+        if most == 0 || !is_empty(&pool.pool) {
+            continue;
+        }
+        let potential = most.saturating_mul(PODS_OF_A_NODE);
+        topology.cells.push(Cell {
+            name: format!("{}/{}", pool.pool, pool.zone),
+            labels: pool.labels.clone(),
+            taints: pool.taints.clone(),
+            potential: i64::try_from(potential).unwrap_or(i64::MAX),
+            ..Cell::default()
+        });
+    }
+    topology
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_pool_without_nodes_is_a_place_if_nodes_would_come() {
+        let zone = "topology.kubernetes.io/zone";
+        let spec: ClusterTopologySpec = serde_json::from_value(json!({
+            "nodeLabels": [zone],
+            "cells": [{"name": "a-1", "labels": {zone: "a"}, "nodes": 2, "ready": 2}],
+        }))
+        .unwrap();
+        let group = |name: &str, desired: u64, most: u64| json!({"nodegroupName": name, "desiredSize": desired, "maxSize": most});
+        let pool = |name: &str, place: &str, most: u64| {
+            let scaling = json!({"enabled": most > 0, "maxNodeCount": most});
+            json!({"name": name, "locations": [place], "autoscaling": scaling})
+        };
+        let zones = BTreeMap::from([
+            ("here".to_owned(), vec!["a".to_owned()]),
+            ("there".to_owned(), vec!["b".to_owned(), "c".to_owned()]),
+        ]);
+        let table = [
+            (
+                Provider::Eks,
+                json!({"nodeGroups": [group("here", 2, 3), group("there", 0, 2)]}),
+                vec!["there/b", "there/c"],
+            ),
+            (
+                Provider::Eks,
+                json!({"nodeGroups": [group("there", 1, 2)]}),
+                vec![],
+            ),
+            (
+                Provider::Gke,
+                json!({"nodePools": [pool("p", "a", 2), pool("q", "b", 2), pool("r", "c", 0)]}),
+                vec!["q/b"],
+            ),
+            (Provider::Gke, json!({}), vec![]),
+        ];
+        for (provider, upstream, expected) in table {
+            let topology = join(&spec, &cells(provider, &upstream, &zones));
+            let names: Vec<&str> = topology
+                .cells
+                .iter()
+                .map(|cell| cell.name.as_str())
+                .collect();
+            assert_eq!(names, [vec!["a-1"], expected].concat(), "{upstream}");
+            for cell in &topology.cells[1..] {
+                assert_eq!((cell.potential, cell.ready), (220, false));
+            }
+        }
+    }
+}

@@ -1,0 +1,491 @@
+//! Does what is decided for clusters.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+    time::Duration,
+};
+
+use evenkeel_api::{
+    kind::{Kind, Table},
+    loopback::{Client, Preconditions},
+    status::Failure,
+};
+use evenkeel_runtime::{
+    queue,
+    queue::{Due, Turn},
+};
+use evenkeel_shared::{
+    names,
+    policy::{ClusterTaintPolicy, ClusterTaintPolicySpec},
+    well_known,
+};
+use evenkeel_store::{CommitError, EventKind, Key, ListQuery, Object, Scope, Store};
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Taint;
+use parking_lot::{Mutex, RwLock};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    plan::{Action, Left, NamespaceState, State, WorkState, decide},
+    system_namespaces, taints,
+    taints::{Asked, Memory},
+};
+use crate::{
+    cache::{
+        fleet,
+        fleet::{Fleet, Summary},
+    },
+    clock,
+    clock::Stopwatch,
+    controllers::registration::FleetView,
+};
+
+/// Clusters that are seen to at a time.
+const CONCURRENCY: usize = 32;
+/// How often a cluster that is on its way out is looked at.
+const ENDING: Duration = Duration::from_millis(500);
+
+/// The kinds that a cluster's comings and goings touch.
+#[derive(Clone)]
+pub struct Kinds {
+    pub clusters: Arc<Kind>,
+    pub namespaces: Arc<Kind>,
+    pub leases: Arc<Kind>,
+    pub secrets: Arc<Kind>,
+    pub works: Arc<Kind>,
+    pub bindings: Arc<Kind>,
+    pub cluster_bindings: Arc<Kind>,
+    pub taint_policies: Arc<Kind>,
+}
+
+impl Kinds {
+    /// Out of a server's table; the name of the first one that is not there.
+    pub fn of(table: &Table) -> Result<Self, &'static str> {
+        let find =
+            |group: &str, kind: &'static str| table.find_kind(group, kind).cloned().ok_or(kind);
+        Ok(Self {
+            clusters: find("cluster.karmada.io", "Cluster")?,
+            namespaces: find("", "Namespace")?,
+            leases: find("coordination.k8s.io", "Lease")?,
+            secrets: find("", "Secret")?,
+            works: find("work.karmada.io", "Work")?,
+            bindings: find("work.karmada.io", "ResourceBinding")?,
+            cluster_bindings: find("work.karmada.io", "ClusterResourceBinding")?,
+            taint_policies: find("policy.karmada.io", ClusterTaintPolicy::KIND)?,
+        })
+    }
+}
+
+/// Sees to clusters.
+pub struct Controller {
+    pub store: Store,
+    pub client: Client,
+    pub fleet: Arc<Fleet>,
+    pub kinds: Kinds,
+    /// Work leaves clusters that are not Ready.
+    pub failover: bool,
+    pub stopwatch: Stopwatch,
+    /// What enrolment knows of the fleet.
+    pub joining: Arc<FleetView>,
+    /// Clusters that are on their way out, and when somebody asked for that.
+    pub ending: Mutex<HashMap<Arc<str>, Timestamp>>,
+    /// Since when conditions are as they are.
+    pub memory: Mutex<Memory>,
+    /// Policies of taints, by name.
+    pub policies: RwLock<BTreeMap<String, ClusterTaintPolicySpec>>,
+}
+
+impl Controller {
+    /// Until `stop`.
+    pub async fn run(&self, stop: CancellationToken) {
+        let due = self.fleet.subscribe();
+        let turns = queue::run(due.clone(), CONCURRENCY, stop.clone(), |name| {
+            self.turn(name)
+        });
+        let namespaces = system_namespaces::recreate(
+            &self.store,
+            &self.client,
+            &self.kinds.namespaces,
+            |cluster| match cluster {
+                Some(name) => due.mark(name.into()),
+                None => due.mark_all(self.fleet.names()),
+            },
+        );
+        tokio::join!(
+            self.follow_policies(&due, &stop),
+            stop.run_until_cancelled(namespaces),
+            turns
+        );
+    }
+
+    /// Keeps the policies of taints in memory; a change of one concerns all clusters.
+    async fn follow_policies(&self, due: &Due<Arc<str>>, stop: &CancellationToken) {
+        let scope = Scope::all(self.kinds.taint_policies.resource());
+        loop {
+            let (listing, mut watch) = self.store.list_and_watch(&scope);
+            self.policies.write().clear();
+            for object in &listing.objects {
+                self.know(object);
+            }
+            due.mark_all(self.fleet.names());
+            loop {
+                let event = tokio::select! {
+                    () = stop.cancelled() => return,
+                    event = watch.next() => event,
+                };
+                match event {
+                    None => return,
+                    Some(Err(_)) => break,
+                    Some(Ok(event)) if event.kind == EventKind::Deleted => {
+                        self.policies.write().remove(event.object.key.name());
+                    }
+                    Some(Ok(event)) => self.know(&event.object),
+                }
+                due.mark_all(self.fleet.names());
+            }
+        }
+    }
+
+    fn know(&self, object: &Object) {
+        let name = object.key.name();
+        match serde_json::from_slice::<ClusterTaintPolicy>(&object.json) {
+            Ok(policy) => {
+                self.policies.write().insert(name.to_owned(), policy.spec);
+            }
+            Err(error) => {
+                tracing::warn!(policy = name, %error, "a policy of taints cannot be read and asks for nothing");
+                self.policies.write().remove(name);
+            }
+        }
+    }
+
+    /// What policies ask for of a cluster, and when to look again at what is not steady yet.
+    fn asked(&self, name: &str, summary: &Summary) -> (Asked, Option<Duration>) {
+        let policies = self.policies.read();
+        if policies.is_empty() {
+            return (Asked::default(), None);
+        }
+        let now = self.stopwatch.read();
+        let (steady, next) = self.memory.lock().steady(name, &summary.conditions, now);
+        (
+            taints::asked(policies.values(), &summary.view, &steady),
+            next,
+        )
+    }
+
+    async fn turn(&self, name: Arc<str>) -> Turn {
+        let key = Key::new(fleet::resource(), None, &name);
+        let Some(object) = self.store.get(&key) else {
+            self.memory.lock().forget(&name);
+            return self.gone(&name).await;
+        };
+        // What the store has now, and not what the fleet was told last: writes are made against its revision.
+        let Ok(summary) = self.fleet.summarize(&object.json) else {
+            return Turn::Done;
+        };
+        if summary.terminating {
+            let terminal = serde_json::from_slice::<Terminal>(&object.json).ok();
+            let since = terminal
+                .and_then(|cluster| cluster.metadata.deletion_timestamp?.parse().ok())
+                .unwrap_or_else(clock::now);
+            self.ending.lock().insert(Arc::clone(&name), since);
+        } else {
+            self.ending.lock().remove(&name);
+        }
+        let (asked, again) = self.asked(&name, &summary);
+        let state = self.state(&name, &summary, asked);
+        for step in decide(&state, clock::now()) {
+            tracing::debug!(cluster = %name, action = ?step.action, reason = step.reason, "cluster");
+            if let Err(failure) = self.act(&object, &step.action).await {
+                // What it was decided upon has changed, or is not there any more: the change itself marks it.
+                if matches!(failure.code.as_u16(), 404 | 409) {
+                    return Turn::Again(ENDING);
+                }
+                tracing::warn!(cluster = %name, action = ?step.action, error = %failure.message, "cannot see to a cluster");
+                return Turn::Failed;
+            }
+        }
+        if summary.terminating {
+            Turn::Again(ENDING)
+        } else {
+            again.map_or(Turn::Done, Turn::Again)
+        }
+    }
+
+    /// Of a cluster that was on its way out, somebody else has taken our finalizer off: its identity ends all the same. Others are
+    /// missing where the store was lost, and restored from an older state: their agents may come back.
+    async fn gone(&self, name: &str) -> Turn {
+        let Some(asked) = self.ending.lock().get(name).copied() else {
+            return Turn::Done;
+        };
+        match self.forget(name, asked).await {
+            Ok(()) => Turn::Done,
+            Err(error) => {
+                tracing::warn!(cluster = name, %error, "the removal of a cluster is not kept yet");
+                Turn::Failed
+            }
+        }
+    }
+
+    /// Ends what was given out for a cluster.
+    async fn forget(&self, name: &str, asked: Timestamp) -> Result<(), CommitError> {
+        let (removals, leader) = (self.joining.removals(), self.client.leader());
+        // Certificates have whole seconds, and one that was issued earlier in this second has to end too.
+        let done = clock::now() + Duration::from_secs(1);
+        removals.remember(leader, name, asked, done).await?;
+        self.ending.lock().remove(name);
+        Ok(())
+    }
+
+    fn state(&self, name: &str, summary: &Summary, asked: Asked) -> State {
+        let namespace = names::execution_namespace(name);
+        let mut state = State {
+            failover: self.failover,
+            ready: summary.readiness(),
+            terminating: summary.terminating,
+            held: summary.held,
+            taints: summary.taints.clone(),
+            asked,
+            namespace: self.namespace(&namespace),
+            works: Vec::new(),
+            bound: false,
+            left: Vec::new(),
+        };
+        if summary.terminating {
+            state.works = self.works(&namespace);
+            state.bound = self.is_bound(name);
+            state.left = self.left(name);
+        }
+        state
+    }
+
+    fn namespace(&self, name: &str) -> NamespaceState {
+        let key = Key::new(self.kinds.namespaces.resource(), None, name);
+        let Some(object) = self.store.get(&key) else {
+            return NamespaceState::Absent;
+        };
+        let labelled = object
+            .attributes
+            .labels
+            .iter()
+            .any(|(key, value)| &**key == well_known::SYSTEM_LABEL && &**value == "true");
+        match serde_json::from_slice::<Terminal>(&object.json) {
+            Ok(terminal) if terminal.metadata.deletion_timestamp.is_some() => {
+                NamespaceState::Terminating
+            }
+            _ if labelled => NamespaceState::Active,
+            _ => NamespaceState::Unlabelled,
+        }
+    }
+
+    fn works(&self, namespace: &str) -> Vec<WorkState> {
+        let scope = Scope::namespace(self.kinds.works.resource(), namespace);
+        self.objects(&scope)
+            .iter()
+            .map(|object| {
+                let held = serde_json::from_slice::<Terminal>(&object.json).is_ok_and(|work| {
+                    work.metadata
+                        .finalizers
+                        .iter()
+                        .any(|name| name == well_known::EXECUTION_FINALIZER)
+                });
+                WorkState {
+                    name: object.key.name().to_owned(),
+                    held,
+                }
+            })
+            .collect()
+    }
+
+    /// Whether a binding's decision still names the cluster.
+    fn is_bound(&self, name: &str) -> bool {
+        [&self.kinds.bindings, &self.kinds.cluster_bindings]
+            .iter()
+            .flat_map(|kind| self.objects(&Scope::all(kind.resource())))
+            .any(|object| {
+                serde_json::from_slice::<Bound>(&object.json).is_ok_and(|binding| {
+                    binding
+                        .spec
+                        .clusters
+                        .iter()
+                        .any(|target| target.name == name)
+                })
+            })
+    }
+
+    fn left(&self, name: &str) -> Vec<Left> {
+        let is_there = |kind: &Kind, name: &str| {
+            let key = Key::new(kind.resource(), Some(names::CLUSTER_NAMESPACE), name);
+            self.store.get(&key).is_some()
+        };
+        let mut left = Vec::new();
+        if is_there(&self.kinds.leases, name) {
+            left.push(Left::Lease);
+        }
+        for secret in [name.to_owned(), format!("{name}-impersonator")] {
+            if is_there(&self.kinds.secrets, &secret) {
+                left.push(Left::Secret(secret));
+            }
+        }
+        left
+    }
+
+    fn objects(&self, scope: &Scope) -> Vec<Arc<Object>> {
+        // A list of now cannot be too old.
+        self.store
+            .list(scope, &ListQuery::default(), &|_| true)
+            .map(|listing| listing.objects)
+            .unwrap_or_default()
+    }
+
+    async fn act(&self, cluster: &Object, action: &Action) -> Result<(), Failure> {
+        let name = cluster.key.name();
+        let namespace = names::execution_namespace(name);
+        let anyway = Preconditions::default();
+        match action {
+            Action::CreateNamespace => {
+                let object = json!({"metadata": {
+                    "name": namespace, "labels": {well_known::SYSTEM_LABEL: "true"},
+                }});
+                self.client
+                    .create(&self.kinds.namespaces, None, object)
+                    .await?;
+            }
+            Action::LabelNamespace => {
+                let patch = json!({"metadata": {"labels": {well_known::SYSTEM_LABEL: "true"}}});
+                self.client
+                    .patch_merge(
+                        &self.kinds.namespaces,
+                        None,
+                        &namespace,
+                        None,
+                        &patch,
+                        well_known::CONTROL_PLANE_MANAGER,
+                    )
+                    .await?;
+            }
+            Action::DeleteNamespace => {
+                self.client
+                    .delete(&self.kinds.namespaces, None, &namespace, &anyway)
+                    .await?;
+            }
+            Action::Update { taints } => self.update(cluster, taints.as_deref()).await?,
+            Action::ReleaseWork(work) => {
+                let kind = &self.kinds.works;
+                self.release(
+                    kind,
+                    Some(&namespace),
+                    work,
+                    well_known::EXECUTION_FINALIZER,
+                )
+                .await?;
+            }
+            Action::Delete(left) => {
+                let (kind, object) = match left {
+                    Left::Lease => (&self.kinds.leases, name),
+                    Left::Secret(secret) => (&self.kinds.secrets, secret.as_str()),
+                };
+                self.client
+                    .delete(kind, Some(names::CLUSTER_NAMESPACE), object, &anyway)
+                    .await?;
+            }
+            Action::Release => {
+                // First, so that there is no moment in which its agent could make it anew.
+                let asked = self.ending.lock().get(name).copied();
+                self.forget(name, asked.unwrap_or_else(clock::now))
+                    .await
+                    .map_err(|error| Failure::internal(error.to_string()))?;
+                let kind = &self.kinds.clusters;
+                self.release(kind, None, name, well_known::CLUSTER_FINALIZER)
+                    .await?;
+                tracing::info!(cluster = name, "a cluster is gone");
+            }
+        }
+        Ok(())
+    }
+
+    async fn update(&self, object: &Object, taints: Option<&[Taint]>) -> Result<(), Failure> {
+        let mut cluster = decode(&object.json)?;
+        match taints {
+            Some([]) => {
+                if let Some(spec) = cluster["spec"].as_object_mut() {
+                    spec.remove("taints");
+                }
+            }
+            Some(taints) => cluster["spec"]["taints"] = json!(taints),
+            None => {}
+        }
+        let finalizers = &mut cluster["metadata"]["finalizers"];
+        if !finalizers.is_array() {
+            *finalizers = json!([]);
+        }
+        if let Some(list) = finalizers.as_array_mut()
+            && !list
+                .iter()
+                .any(|name| name == well_known::CLUSTER_FINALIZER)
+        {
+            list.push(well_known::CLUSTER_FINALIZER.into());
+        }
+        self.client
+            .update(&self.kinds.clusters, None, cluster)
+            .await?;
+        Ok(())
+    }
+
+    /// Takes a finalizer off an object.
+    async fn release(
+        &self,
+        kind: &Arc<Kind>,
+        namespace: Option<&str>,
+        name: &str,
+        finalizer: &str,
+    ) -> Result<(), Failure> {
+        let key = Key::new(kind.resource(), namespace, name);
+        let Some(object) = self.store.get(&key) else {
+            return Ok(());
+        };
+        let mut value = decode(&object.json)?;
+        if let Some(list) = value["metadata"]["finalizers"].as_array_mut() {
+            list.retain(|name| name != finalizer);
+        }
+        self.client.update(kind, namespace, value).await?;
+        Ok(())
+    }
+}
+
+fn decode(json: &[u8]) -> Result<Value, Failure> {
+    serde_json::from_slice(json).map_err(|error| Failure::internal(error.to_string()))
+}
+
+#[derive(Deserialize)]
+struct Terminal {
+    metadata: TerminalMetadata,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct TerminalMetadata {
+    deletion_timestamp: Option<String>,
+    #[serde(default)]
+    finalizers: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct Bound {
+    #[serde(default)]
+    spec: BoundSpec,
+}
+
+#[derive(Default, Deserialize)]
+struct BoundSpec {
+    #[serde(default)]
+    clusters: Vec<BoundTarget>,
+}
+
+#[derive(Deserialize)]
+struct BoundTarget {
+    name: String,
+}

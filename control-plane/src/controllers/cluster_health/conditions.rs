@@ -1,0 +1,313 @@
+//! What a verdict and a change of readiness write: conditions, taints, events.
+
+use std::time::Duration;
+
+use evenkeel_shared::{condition, taint, well_known};
+use jiff::Timestamp;
+use k8s_openapi::{
+    api::core::v1::Taint,
+    apimachinery::pkg::apis::meta::v1::{Condition, Time},
+};
+
+use super::evaluate::{Ready, Silence};
+use crate::controllers::event::Note;
+
+/// The Ready condition that the monitor writes. `lastTransitionTime` is `now`: the monitor writes only where the status
+/// was not Unknown before.
+pub fn unknown(
+    verdict: Silence,
+    silence: Duration,
+    heard: Option<Timestamp>,
+    now: Timestamp,
+) -> Condition {
+    let message = match verdict {
+        Silence::Stopped => format!(
+            "The agent stopped reporting: {}.",
+            last_heard(heard, silence)
+        ),
+        Silence::NeverUpdated => format!(
+            "The agent never posted a status: {}.",
+            last_heard(heard, silence)
+        ),
+    };
+    condition::new(
+        well_known::READY,
+        "Unknown",
+        verdict.reason(),
+        &message,
+        now,
+    )
+}
+
+/// When a cluster was last heard, or for how long the control plane has listened in vain.
+fn last_heard(heard: Option<Timestamp>, silence: Duration) -> String {
+    match heard {
+        Some(heard) => format!("it was last heard at {}", condition::whole_second(heard)),
+        None => format!(
+            "nothing was heard since the control plane began to listen, {} ago",
+            humantime::format_duration(Duration::from_secs(silence.as_secs()))
+        ),
+    }
+}
+
+/// The taints of a cluster with this Ready status, or `None` when they are right as they are. `unschedulable` and all
+/// others are the user's.
+///
+/// With `failover` a cluster that was Ready once and is not any more drives work away too. Since when it does is kept
+/// when it turns from False to Unknown or back: it is the same trouble.
+pub fn taints(
+    current: &[Taint],
+    ready: Ready,
+    failover: bool,
+    now: Timestamp,
+) -> Option<Vec<Taint>> {
+    let status = (ready != Ready::Never).then(|| ready.as_str());
+    let mut taints = current.to_vec();
+    let mut changed = false;
+    let keys = evenkeel_placement::fleet::implied_taints(status);
+    let evicts = |taint: &&Taint| {
+        taint.effect == well_known::NO_EXECUTE && keys.iter().any(|(key, _)| *key == taint.key)
+    };
+    let since = current
+        .iter()
+        .filter(evicts)
+        .filter_map(|taint| taint.time_added.as_ref())
+        .map(|added| added.0)
+        .min();
+    for (key, wanted) in keys {
+        changed |= if wanted {
+            taint::add(&mut taints, key, well_known::NO_SCHEDULE, now)
+        } else {
+            taint::remove(&mut taints, key, well_known::NO_SCHEDULE)
+        };
+        if !wanted {
+            changed |= taint::remove(&mut taints, key, well_known::NO_EXECUTE);
+        } else if failover && ready != Ready::Never {
+            let since = since.unwrap_or(now);
+            changed |= taint::add(&mut taints, key, well_known::NO_EXECUTE, since);
+        }
+    }
+    // The clock was set back: what begins in the future would be tolerated for that much longer.
+    for taint in &mut taints {
+        let is_ours = keys.iter().any(|(key, _)| *key == taint.key);
+        if is_ours && taint.time_added.as_ref().is_some_and(|added| added.0 > now) {
+            taint.time_added = Some(Time(condition::whole_second(now)));
+            changed = true;
+        }
+    }
+    changed.then_some(taints)
+}
+
+/// One thing worth telling of a cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Told {
+    pub cluster: String,
+    pub uid: String,
+    /// In CamelCase, as the condition has it.
+    pub reason: String,
+    pub message: String,
+    /// `Warning`, or else `Normal`.
+    pub warning: bool,
+}
+
+impl Told {
+    /// What a change of the Ready condition tells. `heard`: when the cluster was last heard.
+    pub fn readiness(
+        cluster: &str,
+        uid: &str,
+        from: Ready,
+        to: &Condition,
+        heard: Option<Timestamp>,
+    ) -> Self {
+        let detail = to.message.trim_end_matches('.');
+        let was = match from {
+            Ready::Never => String::new(),
+            from => format!(" (was {})", from.as_str()),
+        };
+        let mut message = format!("Ready turned {}{was}: {detail}", to.status);
+        if let Some(heard) = heard.filter(|_| to.status != "Unknown") {
+            let heard = condition::whole_second(heard);
+            message = format!("{message}; last heard at {heard}");
+        }
+        Self {
+            cluster: cluster.to_owned(),
+            uid: uid.to_owned(),
+            reason: to.reason.clone(),
+            message,
+            warning: to.status != "True",
+        }
+    }
+
+    /// Its Event: one per cluster and reason, so that repetitions are counted and not piled up.
+    pub fn note(&self) -> Note<'_> {
+        Note {
+            api_version: "cluster.karmada.io/v1alpha1",
+            kind: "Cluster",
+            name: &self.cluster,
+            uid: &self.uid,
+            component: "cluster-monitor",
+            reason: &self.reason,
+            message: &self.message,
+            warning: self.warning,
+            key: &self.reason,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn now() -> Timestamp {
+        "2026-01-02T03:04:05.678Z".parse().unwrap()
+    }
+
+    fn present(taints: &[Taint]) -> Vec<&str> {
+        taints.iter().map(|taint| taint.key.as_str()).collect()
+    }
+
+    #[test]
+    fn taints_follow_the_condition() {
+        const NOT_READY: &str = well_known::TAINT_NOT_READY;
+        const UNREACHABLE: &str = well_known::TAINT_UNREACHABLE;
+        const USERS: &str = well_known::TAINT_UNSCHEDULABLE;
+        type Keys = &'static [&'static str];
+        let table: &[(&str, Keys, Ready, Option<Keys>)] = &[
+            ("a new cluster", &[], Ready::Never, Some(&[NOT_READY])),
+            ("still new", &[NOT_READY], Ready::Never, None),
+            ("turns True", &[NOT_READY], Ready::True, Some(&[])),
+            ("stays True", &[], Ready::True, None),
+            ("turns False", &[], Ready::False, Some(&[NOT_READY])),
+            (
+                "turns Unknown",
+                &[NOT_READY],
+                Ready::Unknown,
+                Some(&[UNREACHABLE]),
+            ),
+            (
+                "comes back False",
+                &[UNREACHABLE],
+                Ready::False,
+                Some(&[NOT_READY]),
+            ),
+            ("comes back True", &[UNREACHABLE], Ready::True, Some(&[])),
+            (
+                "the user's stays",
+                &[USERS, UNREACHABLE],
+                Ready::True,
+                Some(&[USERS]),
+            ),
+        ];
+        for (name, current, ready, expected) in table {
+            let current = current
+                .iter()
+                .map(|key| Taint {
+                    key: (*key).to_owned(),
+                    effect: well_known::NO_SCHEDULE.to_owned(),
+                    ..Taint::default()
+                })
+                .collect::<Vec<_>>();
+            let got = taints(&current, *ready, false, now());
+            assert_eq!(
+                got.as_deref().map(present),
+                expected.map(<[&str]>::to_vec),
+                "{name}"
+            );
+            if let Some(got) = got {
+                assert_eq!(
+                    taints(&got, *ready, false, now()),
+                    None,
+                    "{name}: done is done"
+                );
+                for taint in got.iter().filter(|taint| !current.contains(taint)) {
+                    let added = taint.time_added.as_ref().map(|time| time.0.to_string());
+                    assert_eq!(added.as_deref(), Some("2026-01-02T03:04:05Z"), "{name}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn with_failover_trouble_drives_work_away_and_its_beginning_is_kept() {
+        type Row = (&'static str, Ready, u8, &'static [(&'static str, u8)]);
+        const NOT_READY: &str = well_known::TAINT_NOT_READY;
+        const UNREACHABLE: &str = well_known::TAINT_UNREACHABLE;
+        let mut standing = Vec::new();
+        let table: [Row; 6] = [
+            ("new", Ready::Never, 0, &[]),
+            ("joined", Ready::True, 1, &[]),
+            ("False", Ready::False, 2, &[(NOT_READY, 2)]),
+            ("then Unknown", Ready::Unknown, 3, &[(UNREACHABLE, 2)]),
+            ("back again", Ready::True, 4, &[]),
+            ("another trouble", Ready::Unknown, 5, &[(UNREACHABLE, 5)]),
+        ];
+        for (name, ready, minute, expected) in table {
+            let now: Timestamp = format!("2026-01-02T03:0{minute}:00Z").parse().unwrap();
+            standing = taints(&standing, ready, true, now).unwrap_or(standing);
+            assert_eq!(
+                taints(&standing, ready, true, now),
+                None,
+                "{name}: done is done"
+            );
+            let evicting: Vec<_> = standing
+                .iter()
+                .filter(|taint| taint.effect == well_known::NO_EXECUTE)
+                .map(|taint| {
+                    let added = taint.time_added.as_ref().unwrap().0.to_string();
+                    (taint.key.as_str(), added)
+                })
+                .collect();
+            let expected: Vec<_> = expected
+                .iter()
+                .map(|(key, minute)| (*key, format!("2026-01-02T03:0{minute}:00Z")))
+                .collect();
+            assert_eq!(evicting, expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn the_condition_names_the_time_last_heard() {
+        let heard = "2026-01-02T03:03:24Z".parse().unwrap();
+        let condition = unknown(
+            Silence::Stopped,
+            Duration::from_millis(41_678),
+            Some(heard),
+            now(),
+        );
+        assert_eq!(condition.status, "Unknown");
+        assert_eq!(condition.reason, "ClusterStatusUnknown");
+        assert_eq!(
+            condition.message,
+            "The agent stopped reporting: it was last heard at 2026-01-02T03:03:24Z."
+        );
+        let never = unknown(Silence::NeverUpdated, Duration::from_secs(61), None, now());
+        assert_eq!(never.reason, "ClusterStatusNeverUpdated");
+        assert!(never.message.contains("began to listen, 1m 1s ago"));
+    }
+
+    #[test]
+    fn a_repeated_event_is_counted() {
+        let heard = "2026-01-02T03:03:24Z".parse().unwrap();
+        let to = unknown(
+            Silence::Stopped,
+            Duration::from_secs(41),
+            Some(heard),
+            now(),
+        );
+        let told = Told::readiness("m1", "u1", Ready::True, &to, Some(heard));
+        assert!(told.message.contains("2026-01-02T03:03:24Z"));
+        let first = told.note().event(None, now());
+        assert_eq!(first["count"], 1);
+        assert_eq!(first["metadata"]["name"], told.note().event_name());
+        let later = now() + jiff::SignedDuration::from_secs(60);
+        let second = told.note().event(Some(&first), later);
+        assert_eq!(second["count"], 2);
+        assert_eq!(second["firstTimestamp"], first["firstTimestamp"]);
+        assert_eq!(second["lastTimestamp"], "2026-01-02T03:05:05Z");
+        let other = Told {
+            uid: "u2".into(),
+            ..told.clone()
+        };
+        assert_ne!(other.note().event_name(), told.note().event_name());
+    }
+}

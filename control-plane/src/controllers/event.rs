@@ -1,0 +1,113 @@
+//! Events about objects of ours: one per object and key, counted up when it happens again.
+
+use std::sync::Arc;
+
+use evenkeel_api::{kind::Kind, loopback::Client, status::Failure};
+use evenkeel_shared::{condition, names};
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use serde_json::{Value, json};
+
+/// Events about cluster-scoped objects live here, as in Kubernetes.
+pub const NAMESPACE: &str = "default";
+
+/// Something worth telling of an object.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Note<'a> {
+    pub api_version: &'a str,
+    pub kind: &'a str,
+    pub name: &'a str,
+    pub uid: &'a str,
+    /// Who tells.
+    pub component: &'a str,
+    /// In CamelCase.
+    pub reason: &'a str,
+    pub message: &'a str,
+    /// `Warning`, or else `Normal`.
+    pub warning: bool,
+    /// Beside the uid: what makes it the same as one before.
+    pub key: &'a str,
+}
+
+impl Note<'_> {
+    /// The name of its Event, the same for each repetition.
+    pub fn event_name(&self) -> String {
+        let key = format!("{}/{}", self.uid, self.key);
+        let hash = names::fnv1a_64(key.as_bytes());
+        let name = format!("{}.{hash:016x}", self.name);
+        if names::is_valid(&name) {
+            return name;
+        }
+        format!("{}.{hash:016x}", names::sanitized(self.name))
+    }
+
+    /// The Event as it is to be, given the one that stands.
+    pub fn event(&self, standing: Option<&Value>, now: Timestamp) -> Value {
+        let now = Time(condition::whole_second(now));
+        let type_ = if self.warning { "Warning" } else { "Normal" };
+        if let Some(standing) = standing {
+            let mut event = standing.clone();
+            let count = standing["count"].as_i64().unwrap_or(1).saturating_add(1);
+            event["count"] = count.into();
+            event["message"] = self.message.into();
+            event["type"] = type_.into();
+            event["lastTimestamp"] = json!(now);
+            return event;
+        }
+        json!({
+            "apiVersion": "v1",
+            "kind": "Event",
+            "metadata": {"name": self.event_name(), "namespace": NAMESPACE},
+            "involvedObject": {
+                "apiVersion": self.api_version, "kind": self.kind,
+                "name": self.name, "uid": self.uid,
+            },
+            "reason": self.reason,
+            "message": self.message,
+            "type": type_,
+            "source": {"component": self.component},
+            "reportingComponent": self.component,
+            "reportingInstance": "",
+            "count": 1,
+            "firstTimestamp": now,
+            "lastTimestamp": now,
+        })
+    }
+
+    /// Writes the Event, or counts up the one that stands.
+    pub async fn write(
+        &self,
+        client: &Client,
+        events: &Arc<Kind>,
+        now: Timestamp,
+    ) -> Result<(), Failure> {
+        self.write_in(client, events, None, now).await
+    }
+
+    /// The same for an object that may be in a namespace: its Events are there too.
+    pub async fn write_in(
+        &self,
+        client: &Client,
+        events: &Arc<Kind>,
+        namespace: Option<&str>,
+        now: Timestamp,
+    ) -> Result<(), Failure> {
+        let place = namespace.unwrap_or(NAMESPACE);
+        match client.get(events, Some(place), &self.event_name()).await {
+            Ok(standing) => {
+                let event = self.event(Some(&standing), now);
+                client.update(events, Some(place), event).await?;
+            }
+            Err(failure) if failure.code.as_u16() == 404 => {
+                let mut event = self.event(None, now);
+                if let Some(namespace) = namespace {
+                    event["metadata"]["namespace"] = namespace.into();
+                    event["involvedObject"]["namespace"] = namespace.into();
+                }
+                client.create(events, Some(place), event).await?;
+            }
+            Err(failure) => return Err(failure),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,185 @@
+//! A HostedCluster and the Cluster of the same name are shown as one: what is to be seen of the first is written on the
+//! second, as annotations that `kubectl get clusters -o wide` prints.
+
+use std::sync::Arc;
+
+use evenkeel_api::{kind::Kind, loopback::Client, status::Failure};
+use evenkeel_runtime::{
+    queue,
+    queue::{Due, Turn},
+};
+use evenkeel_shared::{
+    hosted::{HOSTED_PHASE, HOSTED_PROVIDER, HOSTED_VERSION, Provider},
+    well_known,
+};
+use evenkeel_store::{Key, Scope, Store};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+use tokio_util::sync::CancellationToken;
+
+use crate::cache::fleet::Fleet;
+
+/// Clusters that are written at a time.
+const CONCURRENCY: usize = 8;
+
+/// Writes on Clusters what is known of their HostedClusters.
+pub struct Joined {
+    pub store: Store,
+    pub client: Client,
+    pub clusters: Arc<Kind>,
+    pub hosted: Arc<Kind>,
+    pub fleet: Arc<Fleet>,
+}
+
+/// The annotations that a Cluster is to have. All are null without a HostedCluster.
+fn wanted(hosted: Option<&Value>) -> Value {
+    let config = hosted.and_then(|hosted| Provider::of(&hosted["spec"]));
+    let status = hosted.map(|hosted| &hosted["status"]);
+    let text = |value: &Value| value.as_str().map(str::to_owned);
+    let version = config.zip(status).and_then(|((provider, _), status)| {
+        text(&status[provider.status_field()]["upstreamSpec"]["kubernetesVersion"])
+    });
+    json!({
+        HOSTED_PROVIDER: config.map(|(provider, _)| provider.name()),
+        HOSTED_VERSION: version,
+        HOSTED_PHASE: status.and_then(|status| text(&status["phase"])),
+    })
+}
+
+/// The annotations of a Cluster. All of it is eight kilobytes and ten times as much when it is decoded, and there is a turn for each of
+/// a whole fleet.
+#[derive(Deserialize)]
+struct Seen {
+    metadata: Metadata,
+}
+
+#[derive(Deserialize)]
+struct Metadata {
+    annotations: Option<Map<String, Value>>,
+}
+
+/// What of the wanted annotations a Cluster, in JSON, does not have yet; `None`: all is so.
+fn missing(cluster: &[u8], wanted: Value) -> Option<Value> {
+    let seen: Seen = serde_json::from_slice(cluster).ok()?;
+    let standing = seen.metadata.annotations.unwrap_or_default();
+    let Value::Object(wanted) = wanted else {
+        return None;
+    };
+    let differ = wanted.into_iter();
+    let differ = differ.filter(|(name, value)| standing.get(name).unwrap_or(&Value::Null) != value);
+    let differ = differ.collect::<Map<_, _>>();
+    (!differ.is_empty()).then(|| json!({"metadata": {"annotations": differ}}))
+}
+
+impl Joined {
+    /// Until `stop`.
+    pub async fn run(&self, stop: CancellationToken) {
+        let due = self.fleet.subscribe();
+        tokio::join!(
+            self.follow(&due, &stop),
+            queue::run(due.clone(), CONCURRENCY, stop.clone(), |name| self
+                .turn(name)),
+        );
+    }
+
+    async fn follow(&self, due: &Due<Arc<str>>, stop: &CancellationToken) {
+        loop {
+            let scope = Scope::all(self.hosted.resource());
+            let (listing, mut events) = self.store.list_and_watch(&scope);
+            let names = listing.objects.iter();
+            due.mark_all(names.map(|object| object.key.name().into()));
+            loop {
+                tokio::select! {
+                    () = stop.cancelled() => return,
+                    event = events.next() => match event {
+                        None => return,
+                        Some(Ok(event)) => due.mark(event.object.key.name().into()),
+                        // One that went in between is found when its Cluster changes.
+                        Some(Err(_)) => break,
+                    },
+                }
+            }
+        }
+    }
+
+    async fn turn(&self, name: Arc<str>) -> Turn {
+        let read = |kind: &Kind| self.store.get(&Key::new(kind.resource(), None, &name));
+        let Some(cluster) = read(&self.clusters) else {
+            return Turn::Done;
+        };
+        let hosted = read(&self.hosted);
+        let hosted = hosted.and_then(|hosted| serde_json::from_slice(&hosted.json).ok());
+        let Some(patch) = missing(&cluster.json, wanted(hosted.as_ref())) else {
+            return Turn::Done;
+        };
+        match self.write(&name, &patch).await {
+            Ok(()) => Turn::Done,
+            // It went, which marks it.
+            Err(failure) if failure.code.as_u16() == 404 => Turn::Done,
+            Err(failure) => {
+                tracing::warn!(cluster = %name, error = %failure.message, "cannot show a hosted cluster");
+                Turn::Failed
+            }
+        }
+    }
+
+    async fn write(&self, name: &str, patch: &Value) -> Result<(), Failure> {
+        let manager = well_known::CONTROL_PLANE_MANAGER;
+        self.client
+            .patch_merge(&self.clusters, None, name, None, patch, manager)
+            .await?;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_written_on_a_cluster() {
+        let hosted = json!({
+            "spec": {"gkeConfig": {}},
+            "status": {"phase": "Active", "gkeStatus": {"upstreamSpec": {"kubernetesVersion": "1.34.1-gke.1"}}},
+        });
+        let new = json!({"spec": {"eksConfig": {}}});
+        let all =
+            json!({HOSTED_PROVIDER: "GKE", HOSTED_VERSION: "1.34.1-gke.1", HOSTED_PHASE: "Active"});
+        let mut older = all.clone();
+        older[HOSTED_VERSION] = "1.33".into();
+        let table = [
+            ("nothing", None, json!({}), None),
+            (
+                "all of it",
+                Some(&hosted),
+                json!({"a": "b"}),
+                Some(all.clone()),
+            ),
+            ("it is there", Some(&hosted), all.clone(), None),
+            (
+                "an upgrade",
+                Some(&hosted),
+                older,
+                Some(json!({HOSTED_VERSION: "1.34.1-gke.1"})),
+            ),
+            (
+                "not read yet",
+                Some(&new),
+                json!({}),
+                Some(json!({HOSTED_PROVIDER: "EKS"})),
+            ),
+            (
+                "gone",
+                None,
+                all,
+                Some(json!({HOSTED_PROVIDER: null, HOSTED_VERSION: null, HOSTED_PHASE: null})),
+            ),
+        ];
+        for (name, hosted, annotations, want) in table {
+            let cluster = json!({"metadata": {"annotations": annotations}});
+            let found = missing(cluster.to_string().as_bytes(), wanted(hosted));
+            let want = want.map(|want| json!({"metadata": {"annotations": want}}));
+            assert_eq!(found, want, "{name}");
+        }
+    }
+}

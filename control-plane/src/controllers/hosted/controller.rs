@@ -1,0 +1,407 @@
+//! Gives every hosted cluster its turns.
+
+use std::{collections::HashSet, sync::Arc, time::Duration};
+
+use evenkeel_api::{auth::Clock, kind::Kind, loopback::Client};
+use evenkeel_hosted::{
+    provider::{Class, Cloud, CloudError, Clouds, Target},
+    reconcile,
+    reconcile::{Told, WriteError, turn},
+};
+use evenkeel_runtime::{
+    queue,
+    queue::{Due, Turn},
+};
+use evenkeel_shared::hosted::{GROUP, HostedCluster, VERSION};
+use evenkeel_store::{EventKind, Key, Object, Scope, Store};
+use parking_lot::Mutex;
+use serde_json::Value;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use super::{
+    credentials,
+    credentials::SecretName,
+    install::Installer,
+    instrumented::{Notes, Watched},
+    metrics::Metrics,
+    rate_limit::Accounts,
+    schedule::{Facts, Next, Place, wait},
+    state::{Standing, Standings},
+    writer::ApiLedger,
+};
+use crate::controllers::event::Note;
+
+/// For everything that a turn does. Each call of a cloud has a deadline of its own; this is for their sum, and for writes.
+const LONGEST: Duration = Duration::from_mins(5);
+/// Between the end of a turn and the next one of the same cluster that the first one asked for.
+const SHORTEST: Duration = Duration::from_secs(1);
+/// After a turn that could not be finished.
+const AFTER_FAILURE: Duration = Duration::from_secs(30);
+/// The longest that a cloud's Retry-After holds a cluster back.
+const LONGEST_ASKED: Duration = Duration::from_mins(15);
+/// When a credential is asked with again that was refused: clouds need minutes to know a new one. After that, nobody asks until its
+/// Secret changes.
+const UNKNOWN_YET: [Duration; 2] = [Duration::from_mins(1), Duration::from_mins(5)];
+/// Events of one turn; what is left over is told in the last one.
+const EVENTS: usize = 20;
+
+/// Sees to hosted clusters.
+pub struct Controller {
+    pub store: Store,
+    pub client: Client,
+    pub kind: Arc<Kind>,
+    pub events: Arc<Kind>,
+    pub secrets: Arc<Kind>,
+    pub clouds: Arc<dyn Clouds>,
+    pub clock: Clock,
+    /// Between two readings of a cluster's cloud.
+    pub interval: Duration,
+    pub metrics: Metrics,
+    pub standings: Arc<Standings>,
+    pub accounts: Accounts,
+    pub installer: Installer,
+}
+
+/// A cluster whose turn it may be.
+struct Look {
+    object: Value,
+    place: Place,
+    facts: Facts,
+    standing: Standing,
+    secret: Option<Arc<Object>>,
+}
+
+impl Look {
+    fn wait(&self) -> Option<Duration> {
+        let attempted = self.standing.attempted.as_ref();
+        wait(&self.facts, attempted, self.standing.next, Instant::now())
+    }
+}
+
+/// How a turn went, beside what it wrote.
+struct Went {
+    turn: reconcile::Turn,
+    ended: Result<(), WriteError>,
+    notes: Notes,
+    /// The object as it was written last.
+    left: Option<Value>,
+}
+
+impl Controller {
+    /// Until `stop`. Turns that are under way are broken off then: each may end anywhere.
+    pub async fn run(&self, stop: CancellationToken) {
+        let due = Due::default();
+        // There is one turn per cluster at most, and the accounts say how many have theirs: a bound here would let those
+        // that wait keep others out.
+        let turns = queue::run(due.clone(), usize::MAX, stop.clone(), |name| async {
+            tokio::select! {
+                () = stop.cancelled() => Turn::Done,
+                turn = self.turn(name) => turn,
+            }
+        });
+        tokio::join!(
+            self.follow_clusters(&due, &stop),
+            self.follow_secrets(&due, &stop),
+            turns,
+        );
+    }
+
+    async fn follow_clusters(&self, due: &Due<Arc<str>>, stop: &CancellationToken) {
+        loop {
+            let (listing, mut events) =
+                self.store.list_and_watch(&Scope::all(self.kind.resource()));
+            let present = listing.objects.iter().map(|object| object.key.name());
+            let present = present.collect::<HashSet<_>>();
+            let known = self.standings.names();
+            for name in known.iter().filter(|name| !present.contains(&***name)) {
+                self.standings.remove(name);
+            }
+            // All of them have their slots before the first one asks for its own.
+            let names = listing.objects.iter();
+            due.mark_all(
+                names
+                    .filter_map(|object| self.put(object))
+                    .collect::<Vec<_>>(),
+            );
+            loop {
+                tokio::select! {
+                    () = stop.cancelled() => return,
+                    event = events.next() => match event {
+                        None => return,
+                        Some(Ok(event)) if event.kind == EventKind::Deleted => {
+                            self.standings.remove(event.object.key.name());
+                        }
+                        Some(Ok(event)) => due.mark_all(self.put(&event.object)),
+                        Some(Err(_)) => break,
+                    },
+                }
+            }
+        }
+    }
+
+    /// Takes note of a cluster; its name, unless it cannot be read.
+    fn put(&self, object: &Object) -> Option<Arc<str>> {
+        let name: Arc<str> = object.key.name().into();
+        let value = serde_json::from_slice::<Value>(&object.json).ok();
+        let read = value.and_then(|value| Some((Place::of(&value)?, value)));
+        let Some((place, value)) = read else {
+            tracing::warn!(hosted = %name, "a hosted cluster cannot be read and is left alone");
+            self.standings.remove(&name);
+            return None;
+        };
+        let status = &value["status"];
+        let refreshed = status["lastRefreshTime"].as_str();
+        let conflicts = status["conflicts"].as_array().map_or(0, Vec::len);
+        self.standings.put(
+            &name,
+            &value["metadata"]["uid"].as_str().unwrap_or_default().into(),
+            place,
+            refreshed.and_then(|time| time.parse().ok()),
+            conflicts,
+            (self.clock)(),
+        );
+        Some(name)
+    }
+
+    async fn follow_secrets(&self, due: &Due<Arc<str>>, stop: &CancellationToken) {
+        loop {
+            let (_, mut events) = self
+                .store
+                .list_and_watch(&Scope::all(self.secrets.resource()));
+            // Whatever happened before: a Secret is looked at when a turn comes up.
+            due.mark_all(self.standings.names());
+            loop {
+                tokio::select! {
+                    () = stop.cancelled() => return,
+                    event = events.next() => match event {
+                        None => return,
+                        Some(Ok(event)) => {
+                            let key = &event.object.key;
+                            let secret = SecretName {
+                                namespace: key.namespace().unwrap_or_default().to_owned(),
+                                name: key.name().to_owned(),
+                            };
+                            due.mark_all(self.standings.users(&secret));
+                        }
+                        Some(Err(_)) => break,
+                    },
+                }
+            }
+        }
+    }
+
+    fn look(&self, name: &str) -> Option<Look> {
+        let object = self
+            .store
+            .get(&Key::new(self.kind.resource(), None, name))?;
+        let object = serde_json::from_slice::<Value>(&object.json).ok()?;
+        let place = Place::of(&object)?;
+        let secret = place.secret.as_ref();
+        let secret = secret.and_then(|secret| self.store.get(&secret.key()));
+        let facts = Facts::of(&object, secret.as_ref().map(|secret| secret.revision));
+        let pending = facts.is_pending(&object);
+        let standing = self
+            .standings
+            .standing(name, pending, self.interval, (self.clock)())?;
+        Some(Look {
+            object,
+            place,
+            facts,
+            standing,
+            secret,
+        })
+    }
+
+    async fn turn(&self, name: Arc<str>) -> Turn {
+        let Some(look) = self.look(&name) else {
+            return Turn::Done;
+        };
+        match look.wait() {
+            None => return Turn::Done,
+            Some(wait) if !wait.is_zero() => return Turn::Again(wait),
+            Some(_) => {}
+        }
+        let account = look.place.account;
+        let pause = self.accounts.pause(&account);
+        if !pause.is_zero() {
+            return Turn::Again(pause);
+        }
+        let Some(_permit) = self.accounts.enter(&account, look.standing.slow).await else {
+            return Turn::Done;
+        };
+        // It may have taken a while.
+        let Some(look) = self.look(&name) else {
+            return Turn::Done;
+        };
+        if look.place.account != account {
+            return Turn::Again(Duration::ZERO);
+        }
+        let standing = self.take(&name, &look).await;
+        match standing.next {
+            Next::At(at) => Turn::Again(at.saturating_duration_since(Instant::now())),
+            Next::WhenTold => Turn::Done,
+        }
+    }
+
+    /// The turn itself; what comes back is remembered already.
+    async fn take(&self, name: &str, look: &Look) -> Standing {
+        let now = (self.clock)();
+        let notes = Arc::new(Mutex::new(Notes::default()));
+        let mut went = self.pass(look, &notes).await;
+        if went.ended.is_ok() && went.notes.observed {
+            let object = went.left.as_ref().unwrap_or(&look.object);
+            let connect = || self.connect(look, &notes);
+            let seen_to = self.installer.see_to(object, connect, now).await;
+            went.left = seen_to.or(went.left);
+        }
+        for told in &went.turn.told {
+            self.metrics.told(look.place.provider, told.reason);
+        }
+        self.tell(name, &look.facts.uid, &went.turn.told).await;
+        if let Err(error) = &went.ended
+            && *error != WriteError::Overtaken
+        {
+            tracing::warn!(hosted = name, %error, "a hosted cluster's turn did not end well");
+        }
+        let account = &look.place.account;
+        if let Some(asked) = went.notes.throttled {
+            self.metrics.throttled(look.place.provider);
+            let pause = self
+                .accounts
+                .throttled(account, asked, rand::random::<f64>());
+            tracing::info!(
+                hosted = name,
+                provider = look.place.provider.name(),
+                ?pause,
+                "throttled"
+            );
+        } else if went.notes.answered {
+            self.accounts.answered(account);
+        }
+        let before = look.standing.attempted.as_ref();
+        let is_same = before.is_some_and(|before| before.secret == look.facts.secret);
+        let refusals = match (went.notes.refused, is_same) {
+            (false, _) => 0,
+            (true, false) => 1,
+            (true, true) => look.standing.refusals + 1,
+        };
+        let standing = Standing {
+            next: self.next(look, &went, refusals),
+            refusals,
+            attempted: Some(match &went.left {
+                Some(left) => Facts::of(left, look.facts.secret),
+                None => look.facts.clone(),
+            }),
+            slow: went.notes.timed_out,
+        };
+        let refreshed = went.notes.observed.then_some(now);
+        self.standings.keep(name, standing.clone(), refreshed);
+        standing
+    }
+
+    async fn pass(&self, look: &Look, notes: &Arc<Mutex<Notes>>) -> Went {
+        let cloud = self.connect(look, notes);
+        let mut ledger = ApiLedger {
+            client: self.client.clone(),
+            kind: Arc::clone(&self.kind),
+            left: None,
+        };
+        let token = Uuid::new_v4().to_string();
+        let pass = turn(
+            look.object.clone(),
+            cloud,
+            &mut ledger,
+            &token,
+            (self.clock)(),
+        );
+        let (turn, ended) = tokio::time::timeout(LONGEST, pass)
+            .await
+            .unwrap_or_else(|_| {
+                let words = format!("not done within {} s", LONGEST.as_secs());
+                (reconcile::Turn::default(), Err(WriteError::Failed(words)))
+            });
+        let notes = notes.lock().clone();
+        Went {
+            turn,
+            ended,
+            notes,
+            left: ledger.left,
+        }
+    }
+
+    fn connect(
+        &self,
+        look: &Look,
+        notes: &Arc<Mutex<Notes>>,
+    ) -> Result<Box<dyn Cloud>, CloudError> {
+        let provider = look.place.provider;
+        let credential = look.place.secret.as_ref();
+        let credential = credential
+            .map(|name| credentials::data(provider, name, look.secret.as_deref()))
+            .transpose();
+        let inner = credential.and_then(|credential| {
+            self.clouds.connect(&Target {
+                provider,
+                config: look.object["spec"][provider.config_field()].clone(),
+                credential,
+            })
+        });
+        let inner = inner.inspect_err(|error| {
+            notes.lock().refused = error.class == Class::Credentials;
+        })?;
+        Ok(Box::new(Watched {
+            inner,
+            provider,
+            metrics: self.metrics.clone(),
+            notes: Arc::clone(notes),
+        }))
+    }
+
+    /// When a cluster has its next turn: at its slot, or sooner when the turn asked for that; never before the cloud wants
+    /// to be asked again.
+    fn next(&self, look: &Look, went: &Went, refusals: usize) -> Next {
+        if refusals > 0 && look.place.secret.is_some() {
+            let wait = UNKNOWN_YET.get(refusals - 1);
+            return wait.map_or(Next::WhenTold, |wait| Next::At(Instant::now() + *wait));
+        }
+        let slot = self
+            .standings
+            .until(&look.facts.uid, self.interval, (self.clock)());
+        let again = match &went.ended {
+            Ok(()) => went.turn.again.map(|again| again.max(SHORTEST)),
+            Err(WriteError::Overtaken) => Some(SHORTEST),
+            Err(WriteError::Failed(_)) => Some(AFTER_FAILURE),
+        };
+        let asked = went.notes.retry_after.unwrap_or_default();
+        let wait = again.map_or(slot, |again| again.min(slot));
+        Next::At(Instant::now() + wait.max(asked.min(LONGEST_ASKED)))
+    }
+
+    async fn tell(&self, name: &str, uid: &str, told: &[Told]) {
+        let left = told.len().saturating_sub(EVENTS);
+        for (i, told) in told.iter().take(EVENTS).enumerate() {
+            let mut message = told.message.clone();
+            if i + 1 == EVENTS && left > 0 {
+                message = format!("{message}; and {left} more");
+            }
+            let api_version = format!("{GROUP}/{VERSION}");
+            let note = Note {
+                api_version: &api_version,
+                kind: HostedCluster::KIND,
+                name,
+                uid,
+                component: "hosted-sync",
+                reason: told.reason,
+                key: &format!("{}/{message}", told.reason),
+                message: &message,
+                warning: told.warning,
+            };
+            let written = note.write(&self.client, &self.events, (self.clock)());
+            if let Err(failure) = written.await {
+                tracing::warn!(hosted = name, reason = told.reason, error = %failure.message, "cannot write an event");
+            }
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! Hosted clusters in numbers, by provider.
+
+use std::{sync::Arc, time::Duration};
+
+use evenkeel_api::auth::Clock;
+use evenkeel_shared::hosted::Provider;
+use prometheus_client::{
+    collector::Collector,
+    encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric},
+    metrics::{
+        counter::Counter,
+        family::{Family, MetricConstructor},
+        gauge::Gauge,
+        histogram::Histogram,
+    },
+    registry::{Registry, Unit},
+};
+
+use super::state::Standings;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ByCall {
+    provider: &'static str,
+    call: &'static str,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ByOutcome {
+    provider: &'static str,
+    call: &'static str,
+    outcome: &'static str,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ByReason {
+    provider: &'static str,
+    reason: &'static str,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ByProvider {
+    provider: &'static str,
+}
+
+#[derive(Clone, Debug)]
+struct Latency;
+
+impl MetricConstructor<Histogram> for Latency {
+    fn new_metric(&self) -> Histogram {
+        Histogram::new([0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0])
+    }
+}
+
+/// What turns count.
+#[derive(Clone, Debug)]
+pub struct Metrics {
+    calls: Family<ByOutcome, Counter>,
+    latency: Family<ByCall, Histogram, Latency>,
+    throttles: Family<ByProvider, Counter>,
+    told: Family<ByReason, Counter>,
+}
+
+impl Default for Metrics {
+    fn default() -> Self {
+        Self {
+            calls: Family::default(),
+            latency: Family::new_with_constructor(Latency),
+            throttles: Family::default(),
+            told: Family::default(),
+        }
+    }
+}
+
+impl Metrics {
+    /// Registers them, and what is read from `standings` when it is asked for.
+    pub fn register(&self, registry: &mut Registry, standings: Arc<Standings>, clock: Clock) {
+        registry.register(
+            "evenkeel_hosted_calls",
+            "Calls of clouds by how they ended; one call may be several requests",
+            self.calls.clone(),
+        );
+        registry.register_with_unit(
+            "evenkeel_hosted_call",
+            "How long calls of clouds take",
+            Unit::Seconds,
+            self.latency.clone(),
+        );
+        registry.register(
+            "evenkeel_hosted_throttles",
+            "Turns that a cloud throttled",
+            self.throttles.clone(),
+        );
+        registry.register(
+            "evenkeel_hosted_events",
+            "What happened to hosted clusters, by reason: Adopted, Conflict, Pushed, PushSucceeded, PushFailed and others",
+            self.told.clone(),
+        );
+        registry.register_collector(Box::new(Fleet { standings, clock }));
+    }
+
+    pub(super) fn called(
+        &self,
+        provider: Provider,
+        call: &'static str,
+        outcome: &'static str,
+        took: Duration,
+    ) {
+        let provider = provider.name();
+        let ended = ByOutcome {
+            provider,
+            call,
+            outcome,
+        };
+        self.calls.get_or_create(&ended).inc();
+        self.latency
+            .get_or_create(&ByCall { provider, call })
+            .observe(took.as_secs_f64());
+    }
+
+    pub(super) fn throttled(&self, provider: Provider) {
+        let provider = provider.name();
+        self.throttles.get_or_create(&ByProvider { provider }).inc();
+    }
+
+    pub(super) fn told(&self, provider: Provider, reason: &'static str) {
+        let provider = provider.name();
+        self.told
+            .get_or_create(&ByReason { provider, reason })
+            .inc();
+    }
+}
+
+/// What is known of all clusters, summed up when it is asked for.
+struct Fleet {
+    standings: Arc<Standings>,
+    clock: Clock,
+}
+
+impl std::fmt::Debug for Fleet {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Fleet").finish_non_exhaustive()
+    }
+}
+
+impl Collector for Fleet {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), std::fmt::Error> {
+        let sums = self.standings.sums((self.clock)());
+        let (clusters, conflicts, ages) = (
+            Family::<ByProvider, Gauge>::default(),
+            Family::<ByProvider, Gauge>::default(),
+            Family::<ByProvider, Gauge>::default(),
+        );
+        for (provider, sum) in sums {
+            let by = ByProvider {
+                provider: provider.name(),
+            };
+            let gauge = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
+            clusters.get_or_create(&by).set(gauge(sum.clusters));
+            conflicts.get_or_create(&by).set(gauge(sum.conflicts));
+            let age = i64::try_from(sum.oldest.as_secs()).unwrap_or(i64::MAX);
+            ages.get_or_create(&by).set(age);
+        }
+        let parts = [
+            (
+                "evenkeel_hosted_clusters",
+                "Hosted clusters",
+                None,
+                clusters,
+            ),
+            (
+                "evenkeel_hosted_conflicts",
+                "Fields that config and cloud changed differently, and that are left alone",
+                None,
+                conflicts,
+            ),
+            (
+                "evenkeel_hosted_oldest_refresh_age",
+                "How long ago the cluster was read that was read the longest ago; one that never was counts from when it was first seen",
+                Some(Unit::Seconds),
+                ages,
+            ),
+        ];
+        for (name, help, unit, family) in parts {
+            let kind = family.metric_type();
+            let metric = encoder.encode_descriptor(name, help, unit.as_ref(), kind)?;
+            family.encode(metric)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,221 @@
+//! When one cluster is due.
+
+use std::{sync::Arc, time::Duration};
+
+use evenkeel_shared::hosted::{ALLOW_LAST_POOL, Provider, REFRESH};
+use evenkeel_store::Revision;
+use serde_json::Value;
+use tokio::time::Instant;
+
+use super::{credentials::SecretName, rate_limit::Account};
+
+/// What of a HostedCluster, when it changes, asks for a turn at once. What a turn writes itself is no news: its facts are
+/// taken from what it left behind.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Facts {
+    pub uid: Arc<str>,
+    pub generation: i64,
+    /// The annotation [`REFRESH`].
+    pub refresh: Option<String>,
+    /// The annotation [`ALLOW_LAST_POOL`].
+    pub last_pool: Option<String>,
+    /// Being deleted.
+    pub ending: bool,
+    /// The Secret that the config names, as it stands; `None`: it names none, or there is none.
+    pub secret: Option<Revision>,
+}
+
+impl Facts {
+    /// Of an object, with the revision of its Secret.
+    pub fn of(object: &Value, secret: Option<Revision>) -> Self {
+        let metadata = &object["metadata"];
+        let annotation = |name: &str| metadata["annotations"][name].as_str().map(str::to_owned);
+        Self {
+            uid: metadata["uid"].as_str().unwrap_or_default().into(),
+            generation: metadata["generation"].as_i64().unwrap_or_default(),
+            refresh: annotation(REFRESH),
+            last_pool: annotation(ALLOW_LAST_POOL),
+            ending: !metadata["deletionTimestamp"].is_null(),
+            secret,
+        }
+    }
+
+    /// Whether a run that knows nothing of the cluster yet has to look at it at once: it was edited, asked for or deleted
+    /// since its last decision, or it is open what became of an operation.
+    pub fn is_pending(&self, object: &Value) -> bool {
+        let status = &object["status"];
+        let operation = &status["operation"];
+        let open = match operation["outcome"].as_str() {
+            None | Some("") => operation.is_object(),
+            Some("Succeeded") => operation["settled"] != true,
+            Some(_) => false,
+        };
+        self.ending
+            || open
+            || status["observedGeneration"].as_i64() != Some(self.generation)
+            || status["lastRefreshRequest"].as_str() != self.refresh.as_deref()
+    }
+}
+
+/// What is read of an object for its place among others.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Place {
+    pub provider: Provider,
+    pub account: Account,
+    pub secret: Option<SecretName>,
+}
+
+impl Place {
+    /// `None`: the spec has no config, or several; validation keeps that out.
+    pub fn of(object: &Value) -> Option<Self> {
+        let (provider, config) = Provider::of(&object["spec"])?;
+        Some(Self {
+            provider,
+            account: Account::of(provider, config),
+            secret: SecretName::of(provider, config),
+        })
+    }
+}
+
+/// When the next turn is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Next {
+    /// Then, unless something happens before.
+    At(Instant),
+    /// When something happens: the cloud refused the credential, and only another Secret or an edit changes that.
+    WhenTold,
+}
+
+/// How long a turn has to wait; `None`: until something happens. `attempted` are the facts that the last turn went by.
+pub fn wait(
+    facts: &Facts,
+    attempted: Option<&Facts>,
+    next: Next,
+    now: Instant,
+) -> Option<Duration> {
+    if attempted.is_some_and(|attempted| attempted != facts) {
+        return Some(Duration::ZERO);
+    }
+    match next {
+        Next::At(at) => Some(at.saturating_duration_since(now)),
+        Next::WhenTold => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn object(changes: &Value) -> Value {
+        let mut object = json!({
+            "metadata": {"uid": "u", "generation": 3, "annotations": {REFRESH: "a"}},
+            "status": {"observedGeneration": 3, "lastRefreshRequest": "a", "operation": {"outcome": "Succeeded", "settled": true}},
+        });
+        for (pointer, value) in changes.as_object().unwrap() {
+            let (parent, field) = pointer.rsplit_once('/').unwrap();
+            object.pointer_mut(parent).unwrap()[field] = value.clone();
+        }
+        object
+    }
+
+    #[test]
+    fn what_a_new_run_looks_at_at_once() {
+        let table = [
+            ("nothing new", json!({}), false),
+            ("never decided", json!({"/status": null}), true),
+            ("edited", json!({"/metadata/generation": 4}), true),
+            (
+                "asked for",
+                json!({"/metadata/annotations": {REFRESH: "b"}}),
+                true,
+            ),
+            ("deleted", json!({"/metadata/deletionTimestamp": "t"}), true),
+            (
+                "an operation is open",
+                json!({"/status/operation": {"outcome": ""}}),
+                true,
+            ),
+            (
+                "an operation has to show",
+                json!({"/status/operation": {"outcome": "Succeeded"}}),
+                true,
+            ),
+            (
+                "an operation failed",
+                json!({"/status/operation": {"outcome": "Failed"}}),
+                false,
+            ),
+            ("no operation", json!({"/status/operation": null}), false),
+        ];
+        for (name, changes, want) in table {
+            let object = object(&changes);
+            assert_eq!(Facts::of(&object, None).is_pending(&object), want, "{name}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn what_asks_for_a_turn_at_once() {
+        let now = Instant::now();
+        let minute = Duration::from_mins(1);
+        let before = Facts::of(&object(&json!({})), Some(Revision(1)));
+        let with = |changes: &Value, secret| Facts::of(&object(changes), secret);
+        let one = Some(Revision(1));
+        let edited = with(&json!({"/metadata/generation": 4}), one);
+        let asked = with(&json!({"/metadata/annotations": {REFRESH: "b"}}), one);
+        let allowed = with(
+            &json!({"/metadata/annotations": {REFRESH: "a", ALLOW_LAST_POOL: "true"}}),
+            one,
+        );
+        let rotated = with(&json!({}), Some(Revision(2)));
+        let gone = with(&json!({}), None);
+        let labelled = with(
+            &json!({"/metadata/labels": {"a": "b"}, "/status/phase": "Active"}),
+            one,
+        );
+        let table = [
+            (
+                "an edit",
+                &edited,
+                Some(Duration::ZERO),
+                Some(Duration::ZERO),
+            ),
+            (
+                "a request",
+                &asked,
+                Some(Duration::ZERO),
+                Some(Duration::ZERO),
+            ),
+            (
+                "a permission",
+                &allowed,
+                Some(Duration::ZERO),
+                Some(Duration::ZERO),
+            ),
+            (
+                "another Secret",
+                &rotated,
+                Some(Duration::ZERO),
+                Some(Duration::ZERO),
+            ),
+            (
+                "no Secret any more",
+                &gone,
+                Some(Duration::ZERO),
+                Some(Duration::ZERO),
+            ),
+            ("a label, a status", &labelled, Some(minute), None),
+        ];
+        for (name, facts, at, told) in table {
+            let next = Next::At(now + minute);
+            assert_eq!(wait(facts, Some(&before), next, now), at, "{name}");
+            let refused = wait(facts, Some(&before), Next::WhenTold, now);
+            assert_eq!(refused, told, "{name}, after a refusal");
+        }
+        assert_eq!(
+            wait(&before, None, Next::At(now), now),
+            Some(Duration::ZERO)
+        );
+    }
+}

@@ -1,0 +1,101 @@
+//! Putting the parts together.
+
+use std::{sync::Arc, time::Duration};
+
+use evenkeel_api::{kind::Kind, loopback::Client};
+use evenkeel_hosted::provider::Clouds;
+use evenkeel_shared::hosted::{GROUP, HostedCluster};
+use evenkeel_store::Store;
+use prometheus_client::registry::Registry;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use super::{
+    cluster_sync::Joined, controller::Controller, install::Installer, metrics::Metrics,
+    rate_limit::Accounts, state::Standings,
+};
+use crate::{cache::fleet::Fleet, clock, controllers::registration::FleetView};
+
+/// What metrics show of it. One for the whole life of a process, however often it begins and ends to lead.
+#[derive(Clone)]
+pub struct Shown {
+    metrics: Metrics,
+    standings: Arc<Standings>,
+}
+
+impl Shown {
+    pub fn register(registry: &mut Registry) -> Self {
+        let shown = Self {
+            metrics: Metrics::default(),
+            standings: Arc::default(),
+        };
+        let standings = Arc::clone(&shown.standings);
+        shown.metrics.register(registry, standings, clock::wall());
+        shown
+    }
+}
+
+/// What the sync of hosted clusters is made of.
+pub struct Hosting {
+    pub store: Store,
+    pub client: Client,
+    pub fleet: Arc<Fleet>,
+    pub joining: Arc<FleetView>,
+    pub clouds: Arc<dyn Clouds>,
+    /// Between two readings of a cluster's cloud.
+    pub interval: Duration,
+    /// What agents run that are brought into clusters.
+    pub agent_image: String,
+    pub shown: Shown,
+}
+
+impl Hosting {
+    /// Starts it; the name of the first kind that is not served.
+    pub fn start(
+        self,
+        controllers: &TaskTracker,
+        stop: &CancellationToken,
+    ) -> Result<(), &'static str> {
+        let table = self.client.server().registry().table();
+        let find = |group: &str, kind: &'static str| -> Result<Arc<Kind>, &'static str> {
+            table.find_kind(group, kind).cloned().ok_or(kind)
+        };
+        let kind = find(GROUP, HostedCluster::KIND)?;
+        let Shown { metrics, standings } = self.shown;
+        standings.clear();
+        let joined = Joined {
+            store: self.store.clone(),
+            client: self.client.clone(),
+            clusters: find("cluster.karmada.io", "Cluster")?,
+            hosted: Arc::clone(&kind),
+            fleet: self.fleet,
+        };
+        let installer = Installer {
+            store: self.store.clone(),
+            client: self.client.clone(),
+            hosted: Arc::clone(&kind),
+            clusters: Arc::clone(&joined.clusters),
+            secrets: find("", "Secret")?,
+            config_maps: find("", "ConfigMap")?,
+            joining: self.joining,
+            image: self.agent_image,
+        };
+        let controller = Controller {
+            installer,
+            store: self.store,
+            kind,
+            events: find("", "Event")?,
+            secrets: find("", "Secret")?,
+            client: self.client,
+            clouds: self.clouds,
+            clock: clock::wall(),
+            interval: self.interval,
+            metrics,
+            standings,
+            accounts: Accounts::default(),
+        };
+        let (ended, stop) = (stop.clone(), stop.clone());
+        controllers.spawn(async move { controller.run(stop).await });
+        controllers.spawn(async move { joined.run(ended).await });
+        Ok(())
+    }
+}

@@ -1,0 +1,189 @@
+//! What is remembered of clusters between their turns. A new run begins without it.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::Arc,
+    time::Duration,
+};
+
+use evenkeel_shared::hosted::Provider;
+use jiff::Timestamp;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::{
+    credentials::SecretName,
+    schedule::{Facts, Next, Place},
+    stagger::Slots,
+};
+
+/// One cluster between its turns.
+#[derive(Clone, Debug)]
+pub struct Standing {
+    /// What the last turn of this run went by; `None`: it had none yet.
+    pub attempted: Option<Facts>,
+    /// When the next turn is.
+    pub next: Next,
+    /// The cloud did not answer in time in the last turn.
+    pub slow: bool,
+    /// Turns in a row in which it refused the credential as it is now.
+    pub refusals: usize,
+}
+
+#[derive(Debug)]
+struct Known {
+    uid: Arc<str>,
+    place: Place,
+    standing: Option<Standing>,
+    /// When the cloud was last read, or when the cluster was first seen.
+    refreshed: Timestamp,
+    conflicts: usize,
+}
+
+/// All clusters of a provider together.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Sum {
+    pub clusters: usize,
+    pub conflicts: usize,
+    /// Since the reading that is the longest ago.
+    pub oldest: Duration,
+}
+
+/// All clusters, by name.
+#[derive(Debug, Default)]
+pub struct Standings(Mutex<Inner>);
+
+#[derive(Debug, Default)]
+struct Inner {
+    known: HashMap<Arc<str>, Known>,
+    slots: Slots,
+    users: HashMap<SecretName, BTreeSet<Arc<str>>>,
+}
+
+impl Inner {
+    fn remove(&mut self, name: &str) {
+        let Some(known) = self.known.remove(name) else {
+            return;
+        };
+        self.slots.remove(&known.uid);
+        if let Some(secret) = &known.place.secret
+            && let Some(users) = self.users.get_mut(secret)
+        {
+            users.remove(name);
+            if users.is_empty() {
+                self.users.remove(secret);
+            }
+        }
+    }
+}
+
+impl Standings {
+    /// Forgets everything: somebody else may have led since.
+    pub fn clear(&self) {
+        *self.0.lock() = Inner::default();
+    }
+
+    /// A cluster as it is stored now. `refreshed`: when its cloud was last read, as its status says.
+    pub fn put(
+        &self,
+        name: &Arc<str>,
+        uid: &Arc<str>,
+        place: Place,
+        refreshed: Option<Timestamp>,
+        conflicts: usize,
+        now: Timestamp,
+    ) {
+        let mut inner = self.0.lock();
+        let before = inner.known.get(name).map(|known| {
+            let same = known.uid == *uid;
+            let standing = known.standing.clone().filter(|_| same);
+            (standing, same.then_some(known.refreshed))
+        });
+        let (standing, seen) = before.unwrap_or_default();
+        inner.remove(name);
+        inner.slots.put(uid);
+        if let Some(secret) = &place.secret {
+            let users = inner.users.entry(secret.clone()).or_default();
+            users.insert(Arc::clone(name));
+        }
+        let known = Known {
+            uid: Arc::clone(uid),
+            place,
+            standing,
+            refreshed: seen.max(refreshed).unwrap_or(now),
+            conflicts,
+        };
+        inner.known.insert(Arc::clone(name), known);
+    }
+
+    /// A cluster is gone.
+    pub fn remove(&self, name: &str) {
+        self.0.lock().remove(name);
+    }
+
+    /// The names of all.
+    pub fn names(&self) -> Vec<Arc<str>> {
+        self.0.lock().known.keys().cloned().collect()
+    }
+
+    /// The clusters whose config names a Secret.
+    pub fn users(&self, secret: &SecretName) -> Vec<Arc<str>> {
+        let inner = self.0.lock();
+        let users = inner.users.get(secret);
+        users.map_or_else(Vec::new, |users| users.iter().cloned().collect())
+    }
+
+    /// What is remembered of a cluster. One that this run sees for the first time waits for its slot, unless it is
+    /// `pending`.
+    pub fn standing(
+        &self,
+        name: &str,
+        pending: bool,
+        interval: Duration,
+        now: Timestamp,
+    ) -> Option<Standing> {
+        let mut inner = self.0.lock();
+        let Inner { known, slots, .. } = &mut *inner;
+        let known = known.get_mut(name)?;
+        let first = || {
+            let wait = if pending {
+                Duration::ZERO
+            } else {
+                slots.until(&known.uid, interval, now)
+            };
+            Standing {
+                attempted: None,
+                next: Next::At(Instant::now() + wait),
+                slow: false,
+                refusals: 0,
+            }
+        };
+        Some(known.standing.get_or_insert_with(first).clone())
+    }
+
+    /// Keeps what is to be remembered after a turn, unless the cluster is gone. `refreshed`: the cloud was read then.
+    pub fn keep(&self, name: &str, standing: Standing, refreshed: Option<Timestamp>) {
+        if let Some(known) = self.0.lock().known.get_mut(name) {
+            known.standing = Some(standing);
+            known.refreshed = refreshed.unwrap_or(known.refreshed);
+        }
+    }
+
+    /// How long until a cluster's slot.
+    pub fn until(&self, uid: &Arc<str>, interval: Duration, now: Timestamp) -> Duration {
+        self.0.lock().slots.until(uid, interval, now)
+    }
+
+    /// By provider.
+    pub fn sums(&self, now: Timestamp) -> BTreeMap<Provider, Sum> {
+        let mut sums = BTreeMap::<Provider, Sum>::new();
+        for known in self.0.lock().known.values() {
+            let sum = sums.entry(known.place.provider).or_default();
+            sum.clusters += 1;
+            sum.conflicts += known.conflicts;
+            let age = now.duration_since(known.refreshed);
+            sum.oldest = sum.oldest.max(age.try_into().unwrap_or_default());
+        }
+        sums
+    }
+}

@@ -1,0 +1,234 @@
+//! A Cluster as the cluster inventory API has it.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use evenkeel_api::object::meta;
+use evenkeel_shared::{cluster::Cluster, condition, well_known};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use rustls::pki_types::{CertificateDer, pem::PemObject as _};
+use serde_json::{Map, Value, json};
+
+use super::MANAGER;
+
+/// Whose profile it is.
+const MANAGER_LABEL: &str = "x-k8s.io/cluster-manager";
+/// The same member in every inventory.
+const MEMBER_LABEL: &str = "multicluster.x-k8s.io/inventory-member-id";
+/// The property that tells clusters apart.
+const CLUSTER_ID: &str = "cluster.clusterset.k8s.io";
+
+/// How clients of the inventory get into a cluster: with a token out of the Secret that is named as the cluster, in their own
+/// namespace. This is the name of the inventory API's own plugin for that.
+const PROVIDER: &str = "secretreader";
+/// What is in there goes to the plugin.
+const PLUGIN_CONFIG: &str = "client.authentication.k8s.io/exec";
+
+/// The certificates of those who sign for a cluster, out of the Secret that its spec names. Nothing else of it is shown, whatever
+/// stands beside them.
+pub fn authorities(secret: &Value) -> Option<String> {
+    let bundle = STANDARD.decode(secret["data"]["caBundle"].as_str()?).ok()?;
+    let certificates: Vec<pem::Pem> = CertificateDer::pem_slice_iter(&bundle)
+        .map_while(Result::ok)
+        .map(|certificate| pem::Pem::new("CERTIFICATE", certificate.to_vec()))
+        .collect();
+    (!certificates.is_empty()).then(|| pem::encode_many(&certificates))
+}
+
+/// The profile of a cluster, without its namespace. `authorities`: of its API server, in PEM, where they are known.
+pub fn profile(cluster: &Cluster, authorities: Option<&str>) -> Value {
+    let mut labels: Map<String, Value> = cluster
+        .metadata
+        .labels
+        .iter()
+        .flatten()
+        .map(|(key, value)| (key.clone(), value.as_str().into()))
+        .collect();
+    labels.insert(MANAGER_LABEL.into(), MANAGER.into());
+    if let Some(uid) = &cluster.metadata.uid {
+        labels.insert(MEMBER_LABEL.into(), uid.as_str().into());
+    }
+    json!({
+        "metadata": {"name": cluster.name(), "labels": labels},
+        "spec": {"displayName": cluster.name(), "clusterManager": {"name": MANAGER}},
+        "status": status(cluster, authorities),
+    })
+}
+
+/// Where its API server is and how it is known, in the words of a kubeconfig.
+fn access(cluster: &Cluster, authorities: Option<&str>) -> Value {
+    let spec = &cluster.spec;
+    let mut way = json!({
+        "server": spec.api_endpoint,
+        "extensions": [{"name": PLUGIN_CONFIG, "extension": {"clusterName": cluster.name()}}],
+    });
+    if let Some(authorities) = authorities {
+        way["certificate-authority-data"] = STANDARD.encode(authorities).into();
+    }
+    if spec.insecure_skip_tls_verification {
+        way["insecure-skip-tls-verify"] = true.into();
+    }
+    if !spec.proxy_url.is_empty() {
+        way["proxy-url"] = spec.proxy_url.as_str().into();
+    }
+    json!([{"name": PROVIDER, "cluster": way}])
+}
+
+fn status(cluster: &Cluster, authorities: Option<&str>) -> Value {
+    let spec = &cluster.spec;
+    let zones = if spec.zones.is_empty() {
+        spec.zone.clone()
+    } else {
+        spec.zones.join(",")
+    };
+    let properties: Vec<Value> = [
+        (CLUSTER_ID, spec.id.as_str()),
+        ("topology.kubernetes.io/region", spec.region.as_str()),
+        ("topology.kubernetes.io/zone", zones.as_str()),
+        ("topology.evenkeel.io/provider", spec.provider.as_str()),
+    ]
+    .into_iter()
+    .filter(|(_, value)| !value.is_empty())
+    .map(|(name, value)| json!({"name": name, "value": value}))
+    .collect();
+    let version = cluster
+        .status
+        .as_ref()
+        .map_or("", |status| status.kubernetes_version.as_str());
+    let mut status = json!({
+        "version": {"kubernetes": version},
+        "properties": properties,
+        "conditions": conditions(cluster),
+    });
+    if !spec.api_endpoint.is_empty() {
+        status["accessProviders"] = access(cluster, authorities);
+    }
+    status
+}
+
+/// Whether it has joined, and how its API server is: as its Ready condition says.
+fn conditions(cluster: &Cluster) -> Vec<Condition> {
+    let ready = cluster.condition(well_known::READY);
+    let joined = cluster.metadata.creation_timestamp.as_ref().map(|created| {
+        let message = "the cluster is registered";
+        condition::new("Joined", "True", "Registered", message, created.0)
+    });
+    let healthy = ready.map(|ready| Condition {
+        type_: "ControlPlaneHealthy".to_owned(),
+        observed_generation: None,
+        ..ready.clone()
+    });
+    joined.into_iter().chain(healthy).collect()
+}
+
+/// What has to be done about a profile.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Step {
+    Create(Value),
+    Update(Value),
+    UpdateStatus(Value),
+    Delete,
+}
+
+/// The next step from the profile that stands to the one that is wanted. Those of other managers are left alone.
+pub fn step(wanted: Option<Value>, standing: Option<Value>) -> Option<Step> {
+    let Some(mut standing) = standing else {
+        return wanted.map(Step::Create);
+    };
+    if standing["spec"]["clusterManager"]["name"] != MANAGER {
+        return None;
+    }
+    let Some(wanted) = wanted else {
+        return (!meta::is_terminating(&standing)).then_some(Step::Delete);
+    };
+    if standing["metadata"]["labels"] != wanted["metadata"]["labels"]
+        || standing["spec"] != wanted["spec"]
+    {
+        meta::set(
+            &mut standing,
+            "labels",
+            wanted["metadata"]["labels"].clone(),
+        );
+        standing["spec"] = wanted["spec"].clone();
+        return Some(Step::Update(standing));
+    }
+    if standing.get("status") != wanted.get("status") {
+        standing["status"] = wanted["status"].clone();
+        return Some(Step::UpdateStatus(standing));
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cluster() -> Cluster {
+        serde_json::from_value(json!({
+            "metadata": {"name": "paris-1", "uid": "u-1", "labels": {"tier": "gold"},
+                "creationTimestamp": "2026-01-01T00:00:00Z"},
+            "spec": {"id": "id-1", "apiEndpoint": "https://10.0.0.1:6443", "region": "eu-west-3", "zones": ["a", "b"]},
+            "status": {"kubernetesVersion": "v1.36.2", "conditions": [
+                {"type": "Ready", "status": "Unknown", "reason": "ClusterStatusUnknown", "message": "silent",
+                    "lastTransitionTime": "2026-01-02T00:00:00Z"}]},
+        }))
+        .unwrap()
+    }
+
+    #[test]
+    fn a_profile_says_who_and_where_and_how() {
+        let profile = profile(&cluster(), Some("those"));
+        let expected = json!({
+            "metadata": {"name": "paris-1", "labels": {
+                "tier": "gold", "x-k8s.io/cluster-manager": "evenkeel",
+                "multicluster.x-k8s.io/inventory-member-id": "u-1"}},
+            "spec": {"displayName": "paris-1", "clusterManager": {"name": "evenkeel"}},
+            "status": {
+                "version": {"kubernetes": "v1.36.2"},
+                "properties": [
+                    {"name": "cluster.clusterset.k8s.io", "value": "id-1"},
+                    {"name": "topology.kubernetes.io/region", "value": "eu-west-3"},
+                    {"name": "topology.kubernetes.io/zone", "value": "a,b"}],
+                "conditions": [
+                    {"type": "Joined", "status": "True", "reason": "Registered", "message": "the cluster is registered",
+                        "lastTransitionTime": "2026-01-01T00:00:00Z"},
+                    {"type": "ControlPlaneHealthy", "status": "Unknown", "reason": "ClusterStatusUnknown",
+                        "message": "silent", "lastTransitionTime": "2026-01-02T00:00:00Z"}],
+                "accessProviders": [{"name": "secretreader", "cluster": {
+                    "server": "https://10.0.0.1:6443", "certificate-authority-data": "dGhvc2U=",
+                    "extensions": [{"name": "client.authentication.k8s.io/exec", "extension": {"clusterName": "paris-1"}}]}}],
+            },
+        });
+        assert_eq!(profile, expected);
+    }
+
+    #[test]
+    fn only_certificates_are_shown_of_a_secret() {
+        let block = |label: &str| pem::encode(&pem::Pem::new(label, "something"));
+        let secret = |text: String| json!({"data": {"caBundle": STANDARD.encode(text)}});
+        let both = secret(block("PRIVATE KEY") + &block("CERTIFICATE"));
+        assert_eq!(authorities(&both), Some(block("CERTIFICATE")));
+        assert_eq!(authorities(&secret(block("PRIVATE KEY"))), None);
+        assert_eq!(authorities(&json!({"data": {"token": "aHVzaA=="}})), None);
+    }
+
+    #[test]
+    fn a_profile_is_brought_to_what_it_has_to_be() {
+        let wanted = profile(&cluster(), None);
+        let mut standing = wanted.clone();
+        let next = |standing: &Value| step(Some(wanted.clone()), Some(standing.clone()));
+        assert_eq!(next(&standing), None);
+        assert_eq!(step(None, None), None);
+        assert_eq!(
+            step(Some(wanted.clone()), None),
+            Some(Step::Create(wanted.clone()))
+        );
+        assert_eq!(step(None, Some(wanted.clone())), Some(Step::Delete));
+        standing["status"] = Value::Null;
+        assert_eq!(next(&standing), Some(Step::UpdateStatus(wanted.clone())));
+        standing = wanted.clone();
+        standing["metadata"]["labels"]["tier"] = "lead".into();
+        assert_eq!(next(&standing), Some(Step::Update(wanted.clone())));
+        standing["spec"]["clusterManager"]["name"] = "another".into();
+        assert_eq!(next(&standing), None, "it is not ours");
+        assert_eq!(step(None, Some(standing)), None);
+    }
+}

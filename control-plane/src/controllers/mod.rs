@@ -1,0 +1,12 @@
+//! The controllers, one folder each. Only the leader runs them.
+
+pub mod cluster;
+pub mod cluster_health;
+pub mod event;
+pub mod event_ttl;
+pub mod hosted;
+pub mod inventory;
+pub mod propagation;
+pub mod push;
+pub mod rebalancer;
+pub mod registration;

@@ -1,0 +1,114 @@
+//! Carries out what was decided, each write against the revision that the decision saw.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use evenkeel_api::{kind::Kind, loopback::Preconditions, status::Failure};
+use evenkeel_propagation::plan::{Action, Snapshot};
+use evenkeel_shared::{names, work::Work};
+use serde_json::Value;
+
+use super::{Controller, encode, keys::Place};
+
+impl Controller {
+    pub(super) async fn act(
+        &self,
+        kind: &Arc<Kind>,
+        place: &Place,
+        snapshot: &Snapshot<'_>,
+        action: Action,
+    ) -> Result<(), Failure> {
+        let namespace = place.binding.namespace();
+        match action {
+            Action::CreateBinding(binding) => {
+                let binding = encode(&binding)?;
+                self.client.add(&place.kind, namespace, binding).await?;
+                self.mark_namespace(namespace);
+                Ok(())
+            }
+            Action::UpdateBinding(binding) => {
+                let binding = encode(&binding)?;
+                self.client.replace(&place.kind, namespace, binding).await?;
+                self.mark_namespace(namespace);
+                Ok(())
+            }
+            Action::UpdateBindingStatus(binding) => {
+                let binding = encode(&binding)?;
+                self.client
+                    .replace_status(&place.kind, namespace, binding)
+                    .await
+            }
+            Action::DeleteBinding => {
+                let uid = snapshot
+                    .binding
+                    .as_ref()
+                    .and_then(|binding| binding.metadata.uid.clone());
+                let same = Preconditions {
+                    uid,
+                    ..Preconditions::default()
+                };
+                let name = place.binding.name();
+                self.client
+                    .delete(&place.kind, namespace, name, &same)
+                    .await
+            }
+            Action::CreateWork { .. } | Action::UpdateWork { .. } | Action::DeleteWork { .. } => {
+                self.act_on_work(action, &snapshot.works).await
+            }
+            Action::UpdateTemplateStatus(template) => {
+                self.client.replace_status(kind, namespace, template).await
+            }
+        }
+    }
+
+    /// Deletes a template, unless it has changed since it was read.
+    pub(super) async fn delete_template(
+        &self,
+        kind: &Arc<Kind>,
+        template: &Value,
+    ) -> Result<(), Failure> {
+        let field = |name: &str| template["metadata"][name].as_str();
+        let unchanged = Preconditions {
+            uid: field("uid").map(str::to_owned),
+            resource_version: field("resourceVersion").map(str::to_owned),
+        };
+        let name = field("name").unwrap_or_default();
+        self.client
+            .delete(kind, field("namespace"), name, &unchanged)
+            .await
+    }
+
+    /// Writes a Work. `standing` are the Works that the plan saw, by cluster.
+    pub(super) async fn act_on_work(
+        &self,
+        action: Action,
+        standing: &BTreeMap<String, Work>,
+    ) -> Result<(), Failure> {
+        let works = &self.kinds.works;
+        match action {
+            Action::CreateWork { cluster, work } => {
+                let namespace = names::execution_namespace(&cluster);
+                let work = encode(&work)?;
+                self.client.add(works, Some(&namespace), work).await
+            }
+            Action::UpdateWork { cluster, work } => {
+                let namespace = names::execution_namespace(&cluster);
+                let work = encode(&work)?;
+                self.client.replace(works, Some(&namespace), work).await
+            }
+            Action::DeleteWork { cluster } => {
+                let namespace = names::execution_namespace(&cluster);
+                let Some(work) = standing.get(&cluster) else {
+                    return Ok(());
+                };
+                let same = Preconditions {
+                    uid: work.metadata.uid.clone(),
+                    ..Preconditions::default()
+                };
+                self.client
+                    .delete(works, Some(&namespace), work.name(), &same)
+                    .await
+            }
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,243 @@
+//! Finds the bindings that need a template in their clusters.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use evenkeel_api::status::Failure;
+use evenkeel_propagation::{
+    binding::{Claim, Inherited, is_made_for},
+    dependencies::dependencies,
+    failover::graceful_eviction,
+    template::{Facts, group_of},
+};
+use evenkeel_shared::{
+    binding::{BindingSnapshot, ResourceBinding, TargetCluster},
+    work::{Health, Work},
+};
+use evenkeel_store::{Key, Resource};
+use serde_json::Value;
+
+use super::{Controller, decode, index::TemplateKey};
+
+/// What the dependents of a template ask of it.
+#[derive(Default)]
+pub(super) struct Dependents {
+    pub required_by: Vec<BindingSnapshot>,
+    pub inherited: Inherited,
+    /// The clusters of dependents that have been deleted.
+    pub deleted_in: BTreeSet<String>,
+    /// The dependents that need the template only until their rollout ends.
+    pub rollouts: BTreeSet<TemplateKey>,
+}
+
+/// The store's name for CRDs.
+pub(super) fn crds() -> Resource {
+    Resource::new("apiextensions.k8s.io", "customresourcedefinitions")
+}
+
+impl Controller {
+    /// Returns the templates that a template takes along, as its policy says, or said last.
+    pub(super) fn needs_of(
+        &self,
+        template: Option<&Value>,
+        claim: Option<&Claim>,
+        standing: Option<&ResourceBinding>,
+    ) -> BTreeSet<TemplateKey> {
+        let template = template.filter(|_| propagates_dependencies(claim, standing));
+        template
+            .map(|object| self.references_of(object))
+            .unwrap_or_default()
+    }
+
+    fn references_of(&self, object: &Value) -> BTreeSet<TemplateKey> {
+        let table = self.registry.table();
+        let named = dependencies(object).into_iter().flatten();
+        named
+            .filter(|dependency| !dependency.name.is_empty())
+            .filter_map(|dependency| {
+                let kind = table.find_kind(group_of(dependency.api_version), dependency.kind)?;
+                let namespace = Some(dependency.namespace.as_str());
+                Some(Key::new(kind.resource(), namespace, &dependency.name))
+            })
+            .collect()
+    }
+
+    /// Returns the dependents of a template. Those that its binding `standing` lists are read too: after a start the index of
+    /// dependencies is incomplete, and a former dependent may still have old pods.
+    pub(super) fn dependents(
+        &self,
+        key: &TemplateKey,
+        template: Option<&Value>,
+        standing: Option<&ResourceBinding>,
+        works: &BTreeMap<String, Work>,
+    ) -> Result<Dependents, Failure> {
+        if key.resource == crds() {
+            return self.custom_resources(template, works);
+        }
+        let table = self.registry.table();
+        let listed = standing.map_or(&[][..], |binding| &binding.spec.required_by);
+        let mut candidates = self.needs.dependents(key);
+        for known in listed {
+            let namespace = Some(known.namespace.as_str()).filter(|name| !name.is_empty());
+            let resource = match namespace {
+                Some(_) => self.kinds.bindings.resource(),
+                None => self.kinds.cluster_bindings.resource(),
+            };
+            if let Some(object) = self.store.get(&Key::new(resource, namespace, &known.name)) {
+                candidates.extend(self.index.template_of(&object, &table));
+            }
+        }
+        let mut found = Dependents::default();
+        let mut living = BTreeSet::new();
+        for dependent in candidates {
+            let object = self.store.get(&dependent);
+            let Some((object, kind)) = object.zip(table.find_resource(&dependent.resource)) else {
+                continue;
+            };
+            let workload = decode::<Value>(&object.json)?;
+            let facts = Facts::of(&workload);
+            let (place, binding) = self.locate(kind, &dependent)?;
+            let Some(binding) = binding.filter(|binding| {
+                binding.metadata.deletion_timestamp.is_none() && is_made_for(binding, &facts)
+            }) else {
+                continue;
+            };
+            living.insert(binding.name().to_owned());
+            let claim = self
+                .policies
+                .activated(Some(&workload), &facts, Some(&binding));
+            let claim = claim.unwrap_or_default();
+            if !propagates_dependencies(claim.policy(), Some(&binding)) {
+                continue;
+            }
+            let clusters = if self.references_of(&workload).contains(key) {
+                clusters_of(&binding)
+            } else {
+                let works = self.works(&place)?.own;
+                let before = listed.iter().filter(|known| known.name == binding.name());
+                let mut clusters: Vec<_> =
+                    before.flat_map(|known| known.clusters.clone()).collect();
+                clusters.retain(|target| {
+                    works
+                        .get(&target.name)
+                        .is_some_and(|work| self.may_still_use(work, key))
+                });
+                found
+                    .rollouts
+                    .extend((!clusters.is_empty()).then_some(dependent));
+                clusters
+            };
+            if !clusters.is_empty() {
+                found.inherited.add(&binding.spec);
+                found.required_by.push(BindingSnapshot {
+                    namespace: binding.namespace().to_owned(),
+                    name: binding.name().to_owned(),
+                    clusters,
+                });
+            }
+        }
+        let deleted = listed.iter().filter(|known| !living.contains(&known.name));
+        let clusters = deleted.flat_map(|known| &known.clusters);
+        found.deleted_in = clusters.map(|target| target.name.clone()).collect();
+        found
+            .required_by
+            .sort_by(|a, b| (&a.namespace, &a.name).cmp(&(&b.namespace, &b.name)));
+        Ok(found)
+    }
+
+    /// Returns whether pods of a Work may still use a dependency that the template no longer names.
+    fn may_still_use(&self, work: &Work, dependency: &TemplateKey) -> bool {
+        let mut manifests = work.spec.workload.manifests.iter();
+        manifests.any(|manifest| self.references_of(manifest).contains(dependency))
+            || !is_rolled_out(work)
+    }
+
+    /// Keeps a CRD in the clusters that have it while custom resources of its kind are placed there. One of those stands for
+    /// all in `requiredBy`.
+    fn custom_resources(
+        &self,
+        crd: Option<&Value>,
+        works: &BTreeMap<String, Work>,
+    ) -> Result<Dependents, Failure> {
+        let mut found = Dependents::default();
+        let text = |pointer: &str| crd?.pointer(pointer)?.as_str();
+        let table = self.registry.table();
+        let served = text("/spec/group").zip(text("/spec/names/kind"));
+        let Some(kind) = served.and_then(|(group, kind)| table.find_kind(group, kind)) else {
+            return Ok(found);
+        };
+        let mut by_template = BTreeMap::<TemplateKey, Vec<TargetCluster>>::new();
+        for (cluster, template) in self.index.first_of_resource(&kind.resource()) {
+            let work = works.get(&*cluster);
+            if work.is_some_and(|work| work.metadata.deletion_timestamp.is_none()) {
+                by_template
+                    .entry(template)
+                    .or_default()
+                    .push(target(&cluster));
+            }
+        }
+        for (template, clusters) in by_template {
+            let (place, _) = self.locate(kind, &template)?;
+            found.required_by.push(BindingSnapshot {
+                namespace: template.namespace().unwrap_or_default().to_owned(),
+                name: place.binding.name().to_owned(),
+                clusters,
+            });
+        }
+        Ok(found)
+    }
+}
+
+fn propagates_dependencies(claim: Option<&Claim>, standing: Option<&ResourceBinding>) -> bool {
+    let said = standing.is_some_and(|binding| binding.spec.propagate_deps);
+    claim.map_or(said, |claim| claim.spec.propagate_deps)
+}
+
+fn target(cluster: &str) -> TargetCluster {
+    TargetCluster {
+        name: cluster.to_owned(),
+        ..TargetCluster::default()
+    }
+}
+
+/// Returns the clusters of a binding, with those that it is leaving and that still have its Work.
+fn clusters_of(binding: &ResourceBinding) -> Vec<TargetCluster> {
+    let reports = binding
+        .status
+        .iter()
+        .flat_map(|status| &status.aggregated_status);
+    let leaving = graceful_eviction::keeping(&binding.spec)
+        .chain(reports.map(|item| item.cluster_name.as_str()));
+    let chosen = binding.spec.clusters.iter();
+    let mut clusters: BTreeMap<&str, _> =
+        chosen.map(|one| (one.name.as_str(), one.clone())).collect();
+    for name in leaving {
+        clusters.entry(name).or_insert_with(|| target(name));
+    }
+    clusters.into_values().collect()
+}
+
+/// Returns whether the current manifest of a Work is healthy and has replaced all older pods. A partition or `OnDelete` leaves
+/// old pods in a healthy workload.
+fn is_rolled_out(work: &Work) -> bool {
+    let reported = work
+        .status
+        .as_ref()
+        .and_then(|all| all.manifest_statuses.first());
+    let Some((reported, manifest)) = reported.zip(work.spec.workload.manifests.first()) else {
+        return false;
+    };
+    let status = reported.status.as_ref().unwrap_or(&Value::Null);
+    let count = |field: &str| status[field].as_i64().unwrap_or_default();
+    let has_old_pods = match manifest["kind"].as_str() {
+        Some("Deployment" | "StatefulSet") => count("updatedReplicas") < count("replicas"),
+        Some("DaemonSet") => count("updatedNumberScheduled") < count("currentNumberScheduled"),
+        _ => false,
+    };
+    // An older agent does not say which generation of the Work it reports on, but it names the template's.
+    let generation = &manifest["metadata"]["annotations"]
+        [evenkeel_shared::well_known::TEMPLATE_GENERATION_ANNOTATION];
+    let reported_generation = status["resourceTemplateGeneration"].as_i64();
+    let is_current = reported_generation
+        .is_none_or(|reported| generation.as_str() == Some(&reported.to_string()));
+    work.is_applied() && is_current && reported.health == Some(Health::Healthy) && !has_old_pods
+}

@@ -1,0 +1,140 @@
+//! The kinds of explanations: made by the same decision as the placement, whenever somebody reads them.
+
+use std::sync::{Arc, Weak};
+
+use evenkeel_api::{
+    kind::{Derivation, Kind, Surroundings},
+    status::Failure,
+};
+use evenkeel_propagation::{
+    binding, explain,
+    plan::{Snapshot, explained},
+    status::{Delivery, Problems},
+    template::Facts,
+};
+use evenkeel_shared::{
+    binding::ResourceBinding,
+    explanation::{ExplanationSpec, ExplanationStatus},
+};
+use evenkeel_store::{Object, Resource};
+use serde_json::{Value, json};
+
+use super::{Controller, decode, index::TemplateKey};
+use crate::clock;
+
+impl Controller {
+    /// The kinds by which people ask why.
+    pub fn explanations(self: &Arc<Self>) -> [Kind; 2] {
+        let of = |bindings: &Kind| {
+            Arc::new(Explanations {
+                controller: Arc::downgrade(self),
+                bindings: bindings.resource(),
+                surroundings: Arc::clone(&self.explained),
+            })
+        };
+        evenkeel_kinds::explanations(of(&self.kinds.bindings), of(&self.kinds.cluster_bindings))
+    }
+
+    /// Whoever watches why a template is where it is looks again.
+    pub(super) fn explained_anew(&self, key: &TemplateKey) {
+        if self.explained.is_watched()
+            && let Some(kind) = self.registry.table().find_resource(&key.resource)
+            && let Ok((place, _)) = self.locate(kind, key)
+        {
+            self.explained.changed(place.binding);
+        }
+    }
+
+    fn explain(&self, object: &Object) -> Result<Option<Value>, Failure> {
+        let standing: ResourceBinding = decode(&object.json)?;
+        let table = self.registry.table();
+        let nothing = |message: &str| ExplanationStatus {
+            scheduled: Some(false),
+            summary: message.to_owned(),
+            ..ExplanationStatus::default()
+        };
+        let Some(key) = self.index.template_of(object, &table) else {
+            return Ok(Some(shown(&standing, &nothing("its kind is not served"))));
+        };
+        let Some(kind) = table.find_resource(&key.resource) else {
+            return Ok(None);
+        };
+        let found = self.find(kind, &key)?;
+        let mut snapshot: Snapshot<'_> = found.rest;
+        snapshot.template = found.template.as_ref();
+        snapshot.fleet = &found.fleet;
+        snapshot.failover = self.guard.situation().0;
+        snapshot.accounted = true;
+        let groups = snapshot.claim.as_ref().and_then(|claim| {
+            let facts = Facts::of(snapshot.template?);
+            binding::groups(&facts, &claim.spec.placement)
+        });
+        let namespace = key.namespace().unwrap_or_default();
+        snapshot.others = self
+            .occupancy
+            .lock()
+            .others_of(&key, namespace, groups.as_ref());
+        let status = match explained(&snapshot, clock::now()) {
+            Some((wanted, decision)) => {
+                let mut status = explain::status(&standing, &wanted, &decision, found.fleet.len());
+                let cluster = |name: &str| {
+                    found
+                        .fleet
+                        .iter()
+                        .find(|one| one.name == name)
+                        .map(Arc::as_ref)
+                };
+                let problems = Problems::of(&snapshot.works, &Delivery::default(), cluster);
+                explain::add_problems(&mut status, &problems);
+                status
+            }
+            None => nothing("no policy claims the template, and nothing needs it"),
+        };
+        Ok(Some(shown(&standing, &status)))
+    }
+}
+
+fn shown(binding: &ResourceBinding, status: &ExplanationStatus) -> Value {
+    let spec: ExplanationSpec = explain::spec(binding);
+    json!({
+        "metadata": {
+            "name": binding.name(),
+            "creationTimestamp": binding.metadata.creation_timestamp,
+        },
+        "spec": spec,
+        "status": status,
+    })
+}
+
+/// Explains bindings of one scope.
+struct Explanations {
+    controller: Weak<Controller>,
+    bindings: Resource,
+    surroundings: Arc<Surroundings>,
+}
+
+impl Derivation for Explanations {
+    fn source(&self) -> Resource {
+        self.bindings.clone()
+    }
+
+    fn derive(&self, source: &Object) -> Vec<Value> {
+        let controller = self.controller.upgrade();
+        let Some(controller) = controller.filter(|controller| controller.is_synced()) else {
+            return Vec::new();
+        };
+        controller
+            .explain(source)
+            .unwrap_or_else(|failure| {
+                tracing::warn!(binding = ?source.key, error = %failure.message, "cannot explain");
+                None
+            })
+            .into_iter()
+            .collect()
+    }
+
+    /// The template, its policies, its copies and the fleet have a say in them.
+    fn surroundings(&self) -> Option<&Surroundings> {
+        Some(&self.surroundings)
+    }
+}

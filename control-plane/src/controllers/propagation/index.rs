@@ -1,0 +1,251 @@
+//! Which template a binding or a Work belongs to, and where a template has Works.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::Arc,
+};
+
+use evenkeel_api::kind::Table;
+use evenkeel_shared::{names, well_known};
+use evenkeel_store::{Key, Object, Resource};
+use parking_lot::RwLock;
+use serde::Deserialize;
+
+/// A template by its key in the store.
+pub type TemplateKey = Key;
+
+/// What is known of who belongs to whom. Everything in it can be derived from the objects; it saves looking through all
+/// of them.
+#[derive(Default)]
+pub struct Index {
+    inner: RwLock<Inner>,
+}
+
+#[derive(Default)]
+struct Inner {
+    /// By the path of the binding (and whether it is cluster-scoped: it has no slash then).
+    bindings: HashMap<Arc<str>, TemplateKey>,
+    /// By the name of the Work and its cluster: its template. Works of one name may belong to different templates.
+    works: HashMap<Arc<str>, BTreeMap<Arc<str>, TemplateKey>>,
+}
+
+impl Index {
+    /// The template of a binding, which may be gone.
+    pub fn template_of(&self, object: &Object, table: &Table) -> Option<TemplateKey> {
+        if let Some(known) = self.inner.read().bindings.get(&object.key.path) {
+            return Some(known.clone());
+        }
+        let binding: SlimBinding = serde_json::from_slice(&object.json).ok()?;
+        binding.spec.resource.key(table)
+    }
+
+    /// A binding that is there.
+    pub fn put_binding(&self, object: &Object, table: &Table) -> Option<TemplateKey> {
+        if let Some(known) = self.inner.read().bindings.get(&object.key.path) {
+            return Some(known.clone());
+        }
+        let template = self.template_of(object, table)?;
+        self.inner
+            .write()
+            .bindings
+            .insert(Arc::clone(&object.key.path), template.clone());
+        Some(template)
+    }
+
+    /// A binding that is gone.
+    pub fn remove_binding(&self, path: &str) -> Option<TemplateKey> {
+        self.inner.write().bindings.remove(path)
+    }
+
+    /// A Work that is there; `None` when it is not one of a template of ours.
+    #[deprecated = "use `put_bound_work`, which follows a renamed manifest to its template"]
+    pub fn put_work(&self, object: &Object, table: &Table) -> Option<TemplateKey> {
+        self.put_bound_work(object, table, |_| None)
+    }
+
+    /// Records a Work and returns its template, if it has one. `read` reads its binding from the store.
+    pub fn put_bound_work(
+        &self,
+        object: &Object,
+        table: &Table,
+        read: impl Fn(&Key) -> Option<Arc<Object>>,
+    ) -> Option<TemplateKey> {
+        let cluster = names::cluster_of_namespace(object.key.namespace()?)?;
+        let name = object.key.name();
+        if let Some(clusters) = self.inner.read().works.get(name)
+            && let Some(template) = clusters.get(cluster)
+        {
+            return Some(template.clone());
+        }
+        let work: SlimWork = serde_json::from_slice(&object.json).ok()?;
+        // A ClusterOverridePolicy may have renamed the manifest, so the binding knows better.
+        let binding = work.metadata.binding().and_then(|key| read(&key));
+        let bound = binding.and_then(|binding| self.template_of(&binding, table));
+        let template = bound.or_else(|| {
+            let manifest = work.spec.workload.manifests.into_iter().next()?;
+            let reference = Reference {
+                api_version: manifest.api_version,
+                kind: manifest.kind,
+                namespace: manifest.metadata.namespace,
+                name: manifest.metadata.name,
+            };
+            reference.key(table)
+        })?;
+        let mut inner = self.inner.write();
+        let clusters = inner.works.entry(name.into()).or_default();
+        clusters.insert(cluster.into(), template.clone());
+        Some(template)
+    }
+
+    /// A Work that is gone.
+    pub fn remove_work(&self, key: &Key) -> Option<TemplateKey> {
+        let cluster = names::cluster_of_namespace(key.namespace()?)?;
+        let mut inner = self.inner.write();
+        let clusters = inner.works.get_mut(key.name())?;
+        let template = clusters.remove(cluster);
+        if clusters.is_empty() {
+            inner.works.remove(key.name());
+        }
+        template
+    }
+
+    /// The clusters that have a Work of this name.
+    pub fn clusters(&self, work: &str) -> Vec<Arc<str>> {
+        let inner = self.inner.read();
+        let clusters = inner.works.get(work).into_iter().flat_map(BTreeMap::keys);
+        clusters.cloned().collect()
+    }
+
+    /// Whether a cluster has a Work of this name.
+    pub fn has(&self, work: &str, cluster: &str) -> bool {
+        let inner = self.inner.read();
+        let known = inner.works.get(work);
+        known.is_some_and(|clusters| clusters.contains_key(cluster))
+    }
+
+    /// The templates that have a Work in a cluster.
+    pub fn held_by(&self, cluster: &str) -> Vec<TemplateKey> {
+        let inner = self.inner.read();
+        let works = inner.works.values();
+        works
+            .filter_map(|clusters| clusters.get(cluster).cloned())
+            .collect()
+    }
+
+    /// Returns, for each cluster that has Works of a resource, the first of their templates.
+    pub fn first_of_resource(&self, resource: &Resource) -> BTreeMap<Arc<str>, TemplateKey> {
+        let inner = self.inner.read();
+        let works = inner.works.values().flatten();
+        let all: BTreeSet<_> = works
+            .filter(|(_, template)| template.resource == *resource)
+            .collect();
+        let last_to_first = all.into_iter().rev();
+        let mut first = BTreeMap::new();
+        for (cluster, template) in last_to_first {
+            first.insert(Arc::clone(cluster), template.clone());
+        }
+        first
+    }
+
+    /// Every template that has a binding.
+    pub fn bound(&self) -> Vec<TemplateKey> {
+        self.inner.read().bindings.values().cloned().collect()
+    }
+}
+
+#[derive(Deserialize)]
+struct SlimBinding {
+    spec: SlimBindingSpec,
+}
+
+#[derive(Deserialize)]
+struct SlimBindingSpec {
+    resource: Reference,
+}
+
+/// How a binding names its template.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[derive(Default)]
+struct Reference {
+    api_version: String,
+    kind: String,
+    namespace: String,
+    name: String,
+}
+
+impl Reference {
+    /// The key of what is named; `None` when no such kind is served.
+    fn key(&self, table: &Table) -> Option<TemplateKey> {
+        let group = self
+            .api_version
+            .split_once('/')
+            .map_or("", |(group, _)| group);
+        let kind = table.find_kind(group, &self.kind)?;
+        let namespace = (!self.namespace.is_empty()).then_some(self.namespace.as_str());
+        Some(Key::new(kind.resource(), namespace, &self.name))
+    }
+}
+
+#[derive(Deserialize)]
+struct SlimWork {
+    #[serde(default)]
+    metadata: SlimWorkMetadata,
+    #[serde(default)]
+    spec: SlimWorkSpec,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct SlimWorkMetadata {
+    annotations: BTreeMap<String, String>,
+}
+
+impl SlimWorkMetadata {
+    /// Returns the key of the Work's binding.
+    fn binding(&self) -> Option<Key> {
+        let annotation = |key: &str| self.annotations.get(key).map(String::as_str);
+        let (plural, namespace, name) =
+            match annotation(well_known::CLUSTER_BINDING_NAME_ANNOTATION) {
+                Some(name) => ("clusterresourcebindings", None, name),
+                None => (
+                    "resourcebindings",
+                    annotation(well_known::BINDING_NAMESPACE_ANNOTATION),
+                    annotation(well_known::BINDING_NAME_ANNOTATION)?,
+                ),
+            };
+        Some(Key::new(
+            Resource::new("work.karmada.io", plural),
+            namespace,
+            name,
+        ))
+    }
+}
+
+#[derive(Default, Deserialize)]
+struct SlimWorkSpec {
+    #[serde(default)]
+    workload: SlimWorkload,
+}
+
+#[derive(Default, Deserialize)]
+struct SlimWorkload {
+    #[serde(default)]
+    manifests: Vec<SlimManifest>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[derive(Default)]
+struct SlimManifest {
+    api_version: String,
+    kind: String,
+    metadata: SlimManifestMetadata,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct SlimManifestMetadata {
+    namespace: String,
+    name: String,
+}

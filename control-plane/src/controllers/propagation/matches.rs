@@ -1,0 +1,74 @@
+//! What selects a template beside its policy: override policies, and the Services of its pods.
+
+use std::sync::Arc;
+
+use evenkeel_placement::{selector::Requirements, topology_spread::Labels};
+use evenkeel_propagation::{binding::Claim, overrides, template::Facts};
+use evenkeel_store::{ListQuery, Scope};
+use serde::Deserialize;
+
+use super::Controller;
+
+#[derive(Deserialize)]
+struct Service {
+    #[serde(default)]
+    spec: ServiceSpec,
+}
+
+#[derive(Default, Deserialize)]
+struct ServiceSpec {
+    #[serde(default)]
+    selector: Option<Labels>,
+}
+
+impl Controller {
+    /// The override policies that a policy waits for and that are not there: those of its own namespace, or cluster-wide.
+    pub(super) fn awaited(&self, claim: &Claim) -> Vec<String> {
+        let wanted = &claim.spec.dependent_overrides;
+        if wanted.is_empty() {
+            return Vec::new();
+        }
+        let there = self.overrides.in_namespace(&claim.namespace);
+        let is_there = |name: &&String| {
+            let mut own = there.iter().filter(|one| one.namespace == claim.namespace);
+            own.any(|one| one.name == **name)
+        };
+        wanted
+            .iter()
+            .filter(|name| !is_there(name))
+            .cloned()
+            .collect()
+    }
+
+    /// The override policies that select a template, in their order.
+    pub(super) fn overriding(&self, facts: &Facts) -> Vec<Arc<overrides::Policy>> {
+        let policies = self.overrides.in_namespace(&facts.namespace);
+        overrides::in_order(policies, facts.selectable())
+    }
+
+    /// Whether a Service selects its pods, where default topology spread constraints depend on that.
+    pub(super) fn is_served(&self, facts: &Facts, claim: &Claim) -> bool {
+        let placement = &claim.spec.placement;
+        let asks = placement.inherit_topology_spread_constraints
+            && placement.topology_spread_constraints.is_empty();
+        let pod = facts.pod.as_ref();
+        let Some(pod) = pod.filter(|pod| asks && !pod.selected && pod.constraints.is_empty())
+        else {
+            return false;
+        };
+        let table = self.registry.table();
+        let Some(services) = table.find_kind("", "Service") else {
+            return false;
+        };
+        let selects = |object: &evenkeel_store::Object| {
+            let service = serde_json::from_slice::<Service>(&object.json);
+            let selector = service.ok().and_then(|service| service.spec.selector);
+            selector.is_some_and(|selector| {
+                !selector.is_empty() && Requirements::of_pairs(&selector).matches(&pod.labels)
+            })
+        };
+        let scope = Scope::namespace(services.resource(), &facts.namespace);
+        let found = self.store.list(&scope, &ListQuery::default(), &selects);
+        found.is_ok_and(|found| !found.objects.is_empty())
+    }
+}

@@ -1,0 +1,413 @@
+//! Carries out what is decided for templates: [`watches`] marks those that a change concerns, [`snapshot`] reads what a decision
+//! looks at, [`reservations`] keeps account of what was given away, [`unschedulable`] of who wants some, [`apply`] writes, [`events`] says so;
+//! [`cooldown`] keeps large ones from taking all the time. [`notices`] records events about problems.
+
+mod apply;
+mod cooldown;
+pub mod dependency_index;
+mod dependents;
+mod events;
+pub mod eviction_gate;
+pub mod eviction_metrics;
+mod explain;
+pub mod index;
+mod keys;
+mod matches;
+pub mod metrics;
+mod namespace;
+mod notices;
+pub mod policy_cache;
+mod reservations;
+mod snapshot;
+mod unschedulable;
+mod watches;
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+use evenkeel_api::{
+    kind::{Kind, Registry, Surroundings},
+    loopback::Client,
+    status::Failure,
+};
+use evenkeel_placement::{
+    decision::reason, reservations::Occupancy, topology_spread::defaults::Defaults,
+};
+use evenkeel_propagation::{
+    failover::Gate,
+    overrides,
+    plan::{Action, Plan, Snapshot, Step, scheduler},
+    policies::Policy,
+    skipped::SkippedNamespaces,
+};
+use evenkeel_runtime::queue::{Due, Turn};
+use evenkeel_shared::{binding::ResourceBinding, condition, names, well_known};
+use evenkeel_store::{Key, Resource, Store};
+use futures::StreamExt;
+use parking_lot::{Mutex, RwLock};
+use serde_json::Value;
+use tokio::{sync::Notify, time::Instant};
+
+use self::{
+    cooldown::Rests,
+    dependency_index::Needs,
+    eviction_gate::Guard,
+    index::{Index, TemplateKey},
+    metrics::{Metrics, Stage},
+    notices::LeftBehind,
+    policy_cache::Follower,
+    snapshot::Found,
+    unschedulable::Waiting,
+};
+use super::cluster::controller::Kinds;
+use crate::{cache::fleet::Fleet, clock, clock::Stopwatch};
+
+/// Templates that are seen to at a time.
+const CONCURRENCY: usize = 32;
+/// Writes for one template that are under way at a time: they share group commits.
+const WRITES: usize = 64;
+/// When what was decided upon had changed by the time of the write.
+const OVERTAKEN: Duration = Duration::from_millis(50);
+
+/// Brings templates to clusters.
+pub struct Controller {
+    store: Store,
+    client: Client,
+    registry: Arc<Registry>,
+    fleet: Arc<Fleet>,
+    kinds: Kinds,
+    events: Arc<Kind>,
+    guard: Guard,
+    defaults: Arc<Defaults>,
+    metrics: Metrics,
+    rests: Rests,
+    policies: Follower<Policy>,
+    overrides: Follower<overrides::Policy>,
+    index: Index,
+    needs: Needs,
+    /// For each former dependency, the workloads whose rollout it waits for.
+    rollouts: Needs,
+    skipped: SkippedNamespaces,
+    /// Why the last writes for a template were rejected: by cluster, and under the empty name for its binding and status.
+    rejected: Mutex<HashMap<TemplateKey, BTreeMap<String, String>>>,
+    /// The objects that members kept, until an event has named them.
+    left_behind: Mutex<HashMap<TemplateKey, Vec<LeftBehind>>>,
+    due: Due<TemplateKey>,
+    /// What bindings hold of the fleet beside what it reports.
+    occupancy: Mutex<Occupancy<TemplateKey>>,
+    stopwatch: Stopwatch,
+    /// Those that have replicas without a place and wait for room, and those that wait for override policies.
+    waiting: Mutex<Waiting<TemplateKey>>,
+    /// Rings when somebody gives way to others.
+    gave_way: Notify,
+    /// A decision found room taken that no report shows: it may come back without a change of the fleet.
+    reserved: AtomicBool,
+    /// The kinds of templates that are followed, as they were last served: what is left of a kind that went needs them.
+    templates: RwLock<HashMap<Resource, Arc<Kind>>>,
+    /// Cluster-wide override policies of which people were told that they do not fit, by name, as they were then.
+    misfits: Mutex<HashMap<String, Weak<overrides::Policy>>>,
+    /// Watches of objects that have not been read for the first time.
+    unread: AtomicUsize,
+    /// Who watches explanations hears there of what has a say in them.
+    explained: Arc<Surroundings>,
+}
+
+impl Controller {
+    pub fn new(
+        store: Store,
+        client: Client,
+        registry: Arc<Registry>,
+        fleet: Arc<Fleet>,
+        kinds: Kinds,
+        events: Arc<Kind>,
+        guard: Guard,
+    ) -> Self {
+        Self {
+            store,
+            client,
+            registry,
+            fleet,
+            kinds,
+            events,
+            guard,
+            defaults: Arc::default(),
+            metrics: Metrics::default(),
+            rests: Rests::default(),
+            policies: Follower::default(),
+            overrides: Follower::default(),
+            index: Index::default(),
+            needs: Needs::default(),
+            rollouts: Needs::default(),
+            skipped: SkippedNamespaces::default(),
+            rejected: Mutex::default(),
+            left_behind: Mutex::default(),
+            due: Due::default(),
+            occupancy: Mutex::default(),
+            stopwatch: Stopwatch::start(),
+            waiting: Mutex::default(),
+            gave_way: Notify::new(),
+            reserved: AtomicBool::default(),
+            templates: RwLock::default(),
+            misfits: Mutex::default(),
+            unread: AtomicUsize::new(1),
+            explained: Arc::default(),
+        }
+    }
+
+    /// With topology spread constraints for workloads that have none.
+    #[must_use]
+    pub fn with_defaults(mut self, defaults: Defaults) -> Self {
+        self.defaults = Arc::new(defaults);
+        self
+    }
+
+    /// With other namespaces that are not propagated.
+    #[must_use]
+    pub fn with_skipped_namespaces(mut self, skipped: SkippedNamespaces) -> Self {
+        self.skipped = skipped;
+        self
+    }
+
+    /// Whether everything has been read once. Nothing is decided before.
+    pub fn is_synced(&self) -> bool {
+        self.policies.is_synced()
+            && self.overrides.is_synced()
+            && self.fleet.is_synced()
+            && self.unread.load(Ordering::Acquire) == 0
+    }
+
+    /// Counts there.
+    #[must_use]
+    pub fn with_metrics(mut self, metrics: Metrics) -> Self {
+        self.metrics = metrics;
+        self
+    }
+
+    /// Templates that wait for their turn.
+    pub fn waiting(&self) -> usize {
+        self.due.len()
+    }
+
+    /// Remembers whether a template waits for room, or for override policies.
+    fn note_waiting(&self, key: &TemplateKey, priority: i32, binding: Option<&ResourceBinding>) {
+        let conditions = binding
+            .and_then(|binding| binding.status.as_ref())
+            .map(|status| status.conditions.as_slice())
+            .unwrap_or_default();
+        let waits = condition::find(conditions, well_known::SCHEDULED).is_some_and(|scheduled| {
+            [
+                reason::UNSCHEDULABLE,
+                scheduler::AWAITING_OVERRIDES,
+                scheduler::AWAITING_PRIORITY,
+            ]
+            .contains(&scheduled.reason.as_str())
+        });
+        let number = {
+            let mut waiting = self.waiting.lock();
+            waiting.note(key, priority, waits);
+            waiting.len()
+        };
+        let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
+        self.metrics.waiting.set(count(number));
+        self.metrics.due.set(count(self.due.len()));
+    }
+
+    async fn turn(&self, key: TemplateKey) -> Turn {
+        if let Some(left) = self.rests.left(&key) {
+            return Turn::Again(left);
+        }
+        self.metrics.turns.inc();
+        self.report_left_behind(&key).await;
+        let served = self.registry.table().find_resource(&key.resource).cloned();
+        let Some(kind) = served.or_else(|| self.templates.read().get(&key.resource).cloned())
+        else {
+            self.waiting.lock().forget(&key);
+            return Turn::Done;
+        };
+        let outcome = if key.resource == self.kinds.namespaces.resource() {
+            let begun = Instant::now();
+            let seen = self.see_to_namespace(key.name()).await;
+            self.rests.note(&key, begun.elapsed());
+            seen.map(|()| None)
+        } else {
+            self.see_to(&kind, &key).await
+        };
+        self.explained_anew(&key);
+        match outcome {
+            Ok(None) => Turn::Done,
+            Ok(Some(after)) => Turn::Again(after),
+            Err(failure) if failure.reason == "Conflict" => {
+                tracing::debug!(template = ?key, error = %failure.message, "overtaken");
+                Turn::Again(OVERTAKEN)
+            }
+            Err(failure) => {
+                tracing::warn!(template = ?key, error = %failure.message, "cannot propagate");
+                Turn::Failed
+            }
+        }
+    }
+
+    /// Carries out what is decided; after how long to look again.
+    async fn see_to(
+        &self,
+        kind: &Arc<Kind>,
+        key: &TemplateKey,
+    ) -> Result<Option<Duration>, Failure> {
+        let begun = Instant::now();
+        let namespace = key.namespace().unwrap_or_default();
+        let mut watch = Stopwatch::start();
+        let mut took = |stage| {
+            self.metrics.took(stage, watch.read());
+            watch = Stopwatch::start();
+        };
+        let Found {
+            template,
+            place,
+            deferred,
+            rollouts,
+            fleet,
+            changes,
+            rest,
+        } = self.find(kind, key)?;
+        if self
+            .rollouts
+            .set(key, &rollouts)
+            .iter()
+            .any(|new| rollouts.contains(new))
+        {
+            // A rollout may have ended between the snapshot and this registration.
+            self.due.mark(key.clone());
+        }
+        let mut snapshot: Snapshot<'_> = rest;
+        self.note_waiting(key, snapshot.priority.value(), snapshot.binding.as_ref());
+        let (claim, binding) = (snapshot.claim.as_ref(), snapshot.binding.as_ref());
+        let needs = self.needs_of(template.as_ref(), claim, binding);
+        self.due.mark_all(self.needs.set(key, &needs));
+        let (failover, open) = self.guard.situation();
+        let now = clock::now();
+        snapshot.template = template.as_ref();
+        snapshot.fleet = &fleet;
+        snapshot.failover = failover;
+        took(Stage::Read);
+        let Some(mut plan) = self.decide(key, &mut snapshot, changes, now) else {
+            return Ok(None);
+        };
+        let mut again = open.filter(|_| plan.gated);
+        if plan.begun == 0 {
+            self.guard.withdraw(key);
+        } else if let Err(wait) = self.guard.ask(key) {
+            snapshot.failover.gate = Gate::Slow;
+            again = Some(wait);
+            match self.decide(key, &mut snapshot, changes, now) {
+                Some(gated) => plan = gated,
+                None => return Ok(again),
+            }
+        }
+        self.rests.note(key, begun.elapsed());
+        let Plan {
+            steps,
+            moves,
+            news,
+            notices,
+            expired,
+            next,
+            outcome,
+            ..
+        } = plan;
+        took(Stage::Decide);
+        if let Some(outcome) = outcome {
+            self.metrics.decided(outcome);
+        }
+        let next = next.map(|seconds| Duration::from_secs(seconds.max(1).unsigned_abs()));
+        again = again.into_iter().chain(next).min();
+        if let Some(template) = snapshot.template.filter(|_| expired) {
+            self.delete_template(kind, template).await?;
+        }
+        // First, so that no agent has to wait for it.
+        self.bring_namespace(namespace, &steps).await?;
+        let rejected = Mutex::new(BTreeMap::new());
+        let written = all_of(steps, |step| {
+            let action = step.action.name();
+            tracing::debug!(template = ?key, action, reason = step.reason, "propagation");
+            self.metrics.writes(action);
+            let cluster = match &step.action {
+                Action::CreateWork { cluster, .. } | Action::UpdateWork { cluster, .. } => {
+                    cluster.clone()
+                }
+                _ => String::new(),
+            };
+            let (written, rejected) = (self.act(kind, &place, &snapshot, step.action), &rejected);
+            async move {
+                written.await.inspect_err(|failure| {
+                    if notices::is_lasting(failure) {
+                        rejected
+                            .lock()
+                            .insert(cluster, format!("failed to {action}: {}", failure.message));
+                    }
+                })
+            }
+        })
+        .await;
+        took(Stage::Write);
+        self.report_rejections(key, &snapshot, rejected.into_inner())
+            .await;
+        if written.is_err() {
+            // What was not written takes no room.
+            self.note_binding(key, self.locate(kind, key)?.1.as_ref());
+        }
+        // A notice is new only once, so it must not be lost when the status is written and another write fails.
+        for notice in &notices {
+            self.notify(&snapshot, notice).await;
+        }
+        written?;
+        if let Some(binding) = &snapshot.binding {
+            self.tell(key, binding, template.as_ref(), &moves, news.as_ref())
+                .await;
+        }
+        let unpropagated = self
+            .report_unpropagated(&snapshot, deferred.as_deref(), now)
+            .await;
+        Ok(again.into_iter().chain(unpropagated).min())
+    }
+
+    fn work_key(&self, cluster: &str, name: &str) -> Key {
+        let namespace = names::execution_namespace(cluster);
+        Key::new(self.kinds.works.resource(), Some(&namespace), name)
+    }
+}
+
+/// Takes all steps of one decision. They are about different objects: one that fails does not keep back the others.
+async fn all_of<F>(steps: Vec<Step>, take: impl FnMut(Step) -> F) -> Result<(), Failure>
+where
+    F: Future<Output = Result<(), Failure>>,
+{
+    // Others get the processor between two: hundreds of Works for each of many templates would hold up requests for a second.
+    let steps =
+        futures::stream::iter(steps.into_iter().enumerate()).then(|(at, step)| async move {
+            if at > 0 {
+                tokio::task::yield_now().await;
+            }
+            step
+        });
+    let outcomes = steps
+        .map(take)
+        .buffer_unordered(WRITES)
+        .collect::<Vec<_>>()
+        .await;
+    outcomes.into_iter().collect()
+}
+
+fn decode<T: serde::de::DeserializeOwned>(json: &[u8]) -> Result<T, Failure> {
+    serde_json::from_slice(json).map_err(|error| Failure::internal(error.to_string()))
+}
+
+/// The client writes the kind's own name and version over those of the shared type.
+fn encode<T: serde::Serialize>(object: &T) -> Result<Value, Failure> {
+    serde_json::to_value(object).map_err(|error| Failure::internal(error.to_string()))
+}

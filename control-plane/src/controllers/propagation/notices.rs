@@ -1,0 +1,218 @@
+//! Records events on templates that are not propagated, not applied, or left behind in a member.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use evenkeel_api::status::Failure;
+use evenkeel_propagation::{
+    events::Notice, plan::Snapshot, replicas::replicas, skipped, template::is_volume,
+};
+use evenkeel_shared::{condition, names, well_known, work::Work};
+use evenkeel_store::{Key, Object};
+use jiff::Timestamp;
+use serde_json::Value;
+
+use super::{Controller, decode, dependents::crds, index::TemplateKey};
+use crate::{
+    clock,
+    controllers::{event, event::Note},
+};
+
+/// The ages in seconds between which a workload without a policy gets an event. A chart creates its policy a moment later, and
+/// a restart of the control plane should not record an event for every old template.
+const UNSELECTED_AGE: std::ops::Range<i64> = 10..3600;
+
+/// An object that stays in a member after its Work is gone.
+pub(super) struct LeftBehind {
+    /// The template's `apiVersion`, `kind` and `metadata`.
+    template: Value,
+    cluster: String,
+    why: String,
+}
+
+/// Returns whether a retry of a rejected write is unlikely to help.
+pub(super) fn is_lasting(failure: &Failure) -> bool {
+    ![404, 409, 429, 503, 504].contains(&failure.code.as_u16())
+}
+
+fn note<'a>(object: &'a Value, notice: &'a Notice, key: &'a str) -> Note<'a> {
+    let text = |value: &'a Value| value.as_str().unwrap_or_default();
+    Note {
+        api_version: text(&object["apiVersion"]),
+        kind: text(&object["kind"]),
+        name: text(&object["metadata"]["name"]),
+        uid: text(&object["metadata"]["uid"]),
+        component: "placement",
+        reason: notice.reason,
+        message: &notice.message,
+        warning: notice.warning,
+        key,
+    }
+}
+
+impl Controller {
+    /// Records an event on an object. Events with the same `key` are counted as one.
+    async fn record(&self, object: &Value, notice: &Notice, key: &str) {
+        let (note, namespace) = (
+            note(object, notice, key),
+            object["metadata"]["namespace"].as_str(),
+        );
+        let written = note.write_in(&self.client, &self.events, namespace, clock::now());
+        if let Err(failure) = written.await {
+            tracing::warn!(object = note.name, reason = note.reason, error = %failure.message, "failed to record an event");
+        }
+    }
+
+    /// Records an event on a template and its binding.
+    pub(super) async fn notify(&self, snapshot: &Snapshot<'_>, notice: &Notice) {
+        let binding = snapshot.binding.as_ref().map(|binding| {
+            let kind = match binding.namespace() {
+                "" => &self.kinds.cluster_bindings,
+                _ => &self.kinds.bindings,
+            };
+            serde_json::json!({"apiVersion": "work.karmada.io/v1alpha2", "kind": kind.kind, "metadata": binding.metadata})
+        });
+        for object in snapshot.template.into_iter().chain(&binding) {
+            self.record(object, notice, notice.reason).await;
+        }
+    }
+
+    /// Remembers which writes were rejected, for the binding's status, and records an event when that changes.
+    pub(super) async fn report_rejections(
+        &self,
+        key: &TemplateKey,
+        snapshot: &Snapshot<'_>,
+        rejected: BTreeMap<String, String>,
+    ) {
+        if rejected == snapshot.rejected {
+            return;
+        }
+        let Some(message) = rejected.values().next() else {
+            self.rejected.lock().remove(key);
+            self.due.mark(key.clone());
+            return;
+        };
+        self.notify(snapshot, &Notice::warning("PropagationFailed", message))
+            .await;
+        self.rejected.lock().insert(key.clone(), rejected);
+    }
+
+    /// Records once why a template has no binding. Returns when to check again.
+    pub(super) async fn report_unpropagated(
+        &self,
+        snapshot: &Snapshot<'_>,
+        deferred: Option<&str>,
+        now: Timestamp,
+    ) -> Option<Duration> {
+        let template = snapshot.template.filter(|_| snapshot.binding.is_none())?;
+        let metadata = &template["metadata"];
+        let namespace = metadata["namespace"].as_str();
+        let is_skipped = namespace.filter(|name| self.skipped.contains(name));
+        let notice = match (is_skipped, &snapshot.claim, deferred) {
+            _ if !metadata["deletionTimestamp"].is_null() => return None,
+            // A cluster-wide policy for a kind is not meant for the fleet's own Secrets and ConfigMaps.
+            (Some(namespace), Some(claim), _)
+                if !claim.namespace.is_empty() || !names::is_reserved_namespace(namespace) =>
+            {
+                Notice::warning(
+                    "NamespaceSkipped",
+                    &format!(
+                        "A policy selects it, but {}.",
+                        skipped::explanation(namespace)
+                    ),
+                )
+            }
+            (None, None, Some(policy)) => Notice::normal(
+                "AwaitingActivation",
+                &format!(
+                    "The policy {policy} is Lazy, and propagates this object when the object is next edited."
+                ),
+            ),
+            (None, None, None) if has_pods(template) && !snapshot.fleet.is_empty() => {
+                let created: Timestamp = metadata["creationTimestamp"].as_str()?.parse().ok()?;
+                let age = now.as_second() - created.as_second();
+                if !UNSELECTED_AGE.contains(&age) {
+                    let left = u64::try_from(UNSELECTED_AGE.start - age).ok();
+                    return left.map(Duration::from_secs);
+                }
+                Notice::normal(
+                    "NoPolicy",
+                    "No PropagationPolicy or ClusterPropagationPolicy selects it, so it runs in no cluster.",
+                )
+            }
+            _ => return None,
+        };
+        let name = note(template, &notice, notice.reason).event_name();
+        let event = Key::new(
+            self.events.resource(),
+            namespace.or(Some(event::NAMESPACE)),
+            &name,
+        );
+        if self.store.get(&event).is_none() {
+            self.record(template, &notice, notice.reason).await;
+        }
+        None
+    }
+
+    /// Remembers a deleted Work if its volume or CRD stays in the member.
+    pub(super) fn note_left_behind(&self, template: &TemplateKey, work: &Object) {
+        let plural = template.resource.plural();
+        if template.resource != crds() && !plural.starts_with("persistentvolume") {
+            return;
+        }
+        if let Some(left) = decode(&work.json).ok().as_ref().and_then(left_behind) {
+            self.left_behind
+                .lock()
+                .entry(template.clone())
+                .or_default()
+                .push(left);
+        }
+    }
+
+    /// Records an event for each object of a template that was left behind.
+    pub(super) async fn report_left_behind(&self, key: &TemplateKey) {
+        let left = self.left_behind.lock().remove(key);
+        for LeftBehind {
+            template,
+            cluster,
+            why,
+        } in left.into_iter().flatten()
+        {
+            let kind = template["kind"].as_str().unwrap_or_default();
+            let message = format!(
+                "{kind} {} stays in cluster {cluster}, because {why}. The fleet no longer manages it there; delete it in that \
+                 cluster when its data is not needed.",
+                key.path
+            );
+            let notice = Notice::warning("LeftBehind", &message);
+            self.record(&template, &notice, &format!("LeftBehind/{cluster}"))
+                .await;
+        }
+    }
+}
+
+fn has_pods(template: &Value) -> bool {
+    replicas(template).is_some() || template["kind"] == "DaemonSet" || template["kind"] == "CronJob"
+}
+
+fn left_behind(work: &Work) -> Option<LeftBehind> {
+    let manifest = work.spec.workload.manifests.first()?;
+    let conditions = &work.status.as_ref()?.conditions;
+    let (api_version, kind) = (manifest["apiVersion"].as_str()?, manifest["kind"].as_str()?);
+    let why = match condition::find(conditions, well_known::RELEASED) {
+        Some(released) => released.message.clone(),
+        None if is_volume(api_version, kind) && work.spec.preserve_resources_on_deletion => {
+            // A Work that never applied its volume leaves none behind.
+            work.status.as_ref()?.manifest_statuses.first()?;
+            "it may hold data".to_owned()
+        }
+        None => return None,
+    };
+    let metadata = &manifest["metadata"];
+    Some(LeftBehind {
+        template: serde_json::json!({"apiVersion": api_version, "kind": kind, "metadata": {
+            "name": metadata["name"], "namespace": metadata["namespace"],
+            "uid": metadata["annotations"][well_known::TEMPLATE_UID_ANNOTATION]}}),
+        cluster: names::cluster_of_namespace(work.namespace())?.to_owned(),
+        why,
+    })
+}

@@ -1,0 +1,167 @@
+//! Keeps account of what bindings were given: whoever is decided on next has to know of it, whatever the clusters report
+//! meanwhile. And whose turn comes first.
+
+use std::{collections::HashMap, sync::atomic::Ordering, time::Duration};
+
+use evenkeel_placement::{
+    fleet,
+    reservations::{Copy, Holding, Others, REPORTED},
+};
+use evenkeel_propagation::{
+    binding,
+    plan::{Draft, Plan, Snapshot},
+    status,
+    template::Facts,
+};
+use evenkeel_shared::binding::ResourceBinding;
+use jiff::Timestamp;
+use serde_json::Value;
+
+use super::{Controller, decode, index::TemplateKey, unschedulable::Room};
+
+/// After how long what was given away is in the clusters' reports.
+pub(super) const RELEASED: Duration = Duration::from_secs(REPORTED.unsigned_abs());
+
+impl Controller {
+    /// Decides, and notes in the same moment what that takes, so that the next decision knows. Others wait for that moment
+    /// alone: what was there before, and what follows from the decision, is looked at beside them. `changes`: the number of
+    /// the fleet's changes that the snapshot has seen. `None`: others have to look at the room first.
+    pub(super) fn decide(
+        &self,
+        key: &TemplateKey,
+        snapshot: &mut Snapshot<'_>,
+        changes: u64,
+        now: Timestamp,
+    ) -> Option<Plan> {
+        let draft = Draft::new(snapshot, now);
+        let claim = snapshot.claim.as_ref();
+        let groups = draft
+            .facts()
+            .zip(claim)
+            .and_then(|(facts, claim)| binding::groups(facts, &claim.spec.placement));
+        let namespace = key.namespace().unwrap_or_default();
+        if claim.is_some() && snapshot.binding.is_none() {
+            fleet::prefetch(snapshot.fleet);
+        }
+        let mut occupancy = self.occupancy.lock();
+        let moment = self.moment();
+        if occupancy.settle(moment, |cluster| self.reported(cluster)) {
+            self.reserved.store(true, Ordering::Release);
+        }
+        let room = Room {
+            changes,
+            freed: occupancy.freed(),
+        };
+        let held = occupancy.withdraw(key);
+        snapshot.others = occupancy.others(&held, namespace, groups.as_ref());
+        let chosen = draft.choose(snapshot);
+        // The account is shared with it: it is let go of before it is written.
+        snapshot.others = Others::default();
+        let next = chosen.as_ref().map(|chosen| &chosen.binding);
+        let standing = snapshot.binding.as_ref();
+        let mut waiting = self.waiting.lock();
+        waiting.look(key, room);
+        if !next.is_some_and(|next| takes_room(standing, next)) {
+            waiting.stay(key);
+        } else if !waiting.may_take(key, snapshot.priority.value(), room, self.stopwatch.read()) {
+            drop(waiting);
+            if let Some(standing) = standing {
+                held_by(standing, |holding| {
+                    occupancy.put(key, held, holding, moment)
+                });
+            }
+            self.gave_way.notify_one();
+            return None;
+        }
+        drop(waiting);
+        let concerned = match next.or(standing) {
+            None => Vec::new(),
+            Some(binding) => held_by(binding, |holding| occupancy.put(key, held, holding, moment)),
+        };
+        drop(occupancy);
+        self.due.mark_all(concerned);
+        Some(draft.complete(snapshot, chosen))
+    }
+
+    /// Notes what a binding holds as it is in the store; `None`: it is gone.
+    pub(super) fn note_binding(&self, key: &TemplateKey, binding: Option<&ResourceBinding>) {
+        let mut occupancy = self.occupancy.lock();
+        let Some(binding) = binding else {
+            self.due.mark_all(occupancy.remove(key));
+            return;
+        };
+        let held = occupancy.withdraw(key);
+        let moment = self.moment();
+        held_by(binding, |holding| occupancy.put(key, held, holding, moment));
+    }
+
+    /// Seconds of a clock that nobody sets.
+    fn moment(&self) -> i64 {
+        seconds(self.stopwatch.read())
+    }
+
+    /// When a cluster's report of its room changed last, by the same clock.
+    fn reported(&self, cluster: &str) -> Option<i64> {
+        let age = self.fleet.reported(cluster)?;
+        Some(seconds(self.stopwatch.read().saturating_sub(age)))
+    }
+
+    /// The higher, the earlier is its turn among those that wait for one.
+    pub(super) fn rank(&self, key: &TemplateKey) -> i32 {
+        if !self
+            .policies
+            .any(|policy| policy.spec.schedule_priority.is_some())
+        {
+            return 0;
+        }
+        let template = self.store.get(key);
+        let template = template.and_then(|object| decode::<Value>(&object.json).ok());
+        let claim = template.and_then(|template| self.policies.best_match(&Facts::of(&template)));
+        claim.map_or(0, |claim| self.priority(&claim).value())
+    }
+}
+
+fn seconds(time: Duration) -> i64 {
+    i64::try_from(time.as_secs()).unwrap_or(i64::MAX)
+}
+
+/// Whether a workload is to have replicas where it had fewer.
+fn takes_room(standing: Option<&ResourceBinding>, next: &ResourceBinding) -> bool {
+    let before: HashMap<&str, i32> = standing
+        .into_iter()
+        .flat_map(|binding| &binding.spec.clusters)
+        .map(|target| (target.name.as_str(), target.replicas))
+        .collect();
+    next.spec.clusters.iter().any(|target| {
+        let had = before.get(target.name.as_str());
+        target.replicas > had.copied().unwrap_or_default()
+    })
+}
+
+/// What a binding holds.
+fn held_by<T>(binding: &ResourceBinding, note: impl FnOnce(&Holding<'_>) -> T) -> T {
+    let spec = &binding.spec;
+    let made = binding.status.as_ref();
+    let made = made.map(|status| status::made(&spec.resource.kind, status));
+    let made = made.unwrap_or_default();
+    let copies: Vec<Copy<'_>> = spec
+        .clusters
+        .iter()
+        .map(|target| {
+            let replicas = i64::from(target.replicas);
+            let seen = made.get(target.name.as_str());
+            Copy {
+                cluster: &target.name,
+                replicas,
+                // What does not say how many it has, has all.
+                seen: seen.map_or(0, |seen| seen.unwrap_or(replicas)),
+            }
+        })
+        .collect();
+    note(&Holding {
+        namespace: binding.namespace(),
+        groups: spec.workload_affinity_groups.as_ref(),
+        requirements: spec.replica_requirements.as_ref(),
+        copies: &copies,
+    })
+}

@@ -1,0 +1,121 @@
+//! Reads everything that a decision about one template looks at.
+
+use std::sync::Arc;
+
+use evenkeel_api::{kind::Kind, status::Failure};
+use evenkeel_propagation::{
+    binding::Claim,
+    plan::{Priority, Snapshot},
+    policies::Claimed,
+    template::Facts,
+};
+use evenkeel_store::{Key, Resource};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{Controller, decode, index::TemplateKey, keys::Place};
+use crate::cache::fleet::Views;
+
+/// What was found.
+pub(super) struct Found {
+    pub template: Option<Value>,
+    pub place: Place,
+    /// The `Lazy` policy that waits for an edit of the template.
+    pub deferred: Option<String>,
+    /// The workloads whose old pods still need the template.
+    pub rollouts: std::collections::BTreeSet<TemplateKey>,
+    pub fleet: Views,
+    /// The number of the fleet's changes that are in it.
+    pub changes: u64,
+    /// Everything else; the template and the fleet are to be put in.
+    pub rest: Snapshot<'static>,
+}
+
+impl Controller {
+    /// Everything as it stands now. Nothing is changed by looking.
+    pub(super) fn find(&self, kind: &Arc<Kind>, key: &TemplateKey) -> Result<Found, Failure> {
+        let template = match self.store.get(key) {
+            Some(object) => Some(decode::<Value>(&object.json)?),
+            None => None,
+        };
+        let facts = template.as_ref().map(Facts::of);
+        let overrides = facts.as_ref().map(|facts| self.overriding(facts));
+        let (place, binding) = self.locate(kind, key)?;
+        let both = template.as_ref().zip(facts.as_ref());
+        let claimed = both.map(|(object, facts)| {
+            self.policies
+                .activated(Some(object), facts, binding.as_ref())
+        });
+        let (claim, unread, deferred) = match claimed {
+            Some(Ok(Claimed::By(claim))) => (Some(*claim), None, None),
+            Some(Ok(Claimed::Unread(policy))) => (None, Some(policy), None),
+            Some(Err(policy)) => (None, None, Some(policy)),
+            Some(Ok(Claimed::Free)) | None => (None, None, None),
+        };
+        let awaited = claim.as_ref().map(|claim| self.awaited(claim));
+        let served = facts
+            .as_ref()
+            .zip(claim.as_ref())
+            .is_some_and(|(facts, claim)| self.is_served(facts, claim));
+        let priority = claim.as_ref().map(|claim| self.priority(claim));
+        let works = self.works(&place)?;
+        let dependents = self.dependents(key, template.as_ref(), binding.as_ref(), &works.own)?;
+        // Clusters without a Work have reported nothing of it.
+        let returned = self.guard.returned(works.own.keys());
+        let binding_name = Some(place.binding.name().to_owned());
+        let (fleet, changes) = self.fleet.views();
+        Ok(Found {
+            template,
+            place,
+            deferred,
+            rollouts: dependents.rollouts,
+            fleet,
+            changes,
+            rest: Snapshot {
+                claim,
+                unread,
+                awaited: awaited.unwrap_or_default(),
+                priority: priority.unwrap_or_default(),
+                overrides: overrides.unwrap_or_default(),
+                required_by: dependents.required_by,
+                inherited: dependents.inherited,
+                dependents_deleted_in: dependents.deleted_in,
+                skipped: self.skipped.clone(),
+                binding_name,
+                works: works.own,
+                work_name_taken: works.name_taken,
+                rejected: self.rejected.lock().get(key).cloned().unwrap_or_default(),
+                binding,
+                returned,
+                defaults: Arc::clone(&self.defaults),
+                served,
+                ..Snapshot::default()
+            },
+        })
+    }
+
+    /// What the PriorityClass says that a policy names.
+    pub(super) fn priority(&self, claim: &Claim) -> Priority {
+        #[derive(Default, Deserialize)]
+        #[serde(default)]
+        struct Class {
+            value: i32,
+        }
+        let Some(wanted) = &claim.spec.schedule_priority else {
+            return Priority::Unset;
+        };
+        let name = wanted.priority_class_name.as_str();
+        let class = self.store.get(&Key::new(priority_classes(), None, name));
+        class
+            .and_then(|class| serde_json::from_slice::<Class>(&class.json).ok())
+            .map_or_else(
+                || Priority::NoClass(name.to_owned()),
+                |class| Priority::Of(class.value),
+            )
+    }
+}
+
+/// The store's name for PriorityClasses.
+pub(super) fn priority_classes() -> Resource {
+    Resource::new("scheduling.k8s.io", "priorityclasses")
+}

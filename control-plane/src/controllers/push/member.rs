@@ -1,0 +1,96 @@
+//! What an agent does in other clusters, done from here: the same code, with the cluster's credential on one side and the rights
+//! of its agent on the other.
+
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
+use evenkeel_api::{Server, auth::UserInfo};
+use evenkeel_member::{
+    client::Caller,
+    member::{Findings, Site},
+    metrics::Metrics,
+    status::watchers::{Standing, newer},
+};
+use evenkeel_shared::{cluster::Cluster, identity};
+use http::Request;
+use kube::client::Body;
+use tokio::{sync::watch, task::JoinSet, time::Instant};
+
+/// For an answer of this program, and of the cluster.
+const CONTROL_DEADLINE: Duration = Duration::from_secs(15);
+const MEMBER_DEADLINE: Duration = Duration::from_secs(30);
+/// So long after the start nobody wonders that something is not known yet.
+const SETTLES: Duration = Duration::from_secs(30);
+
+/// Looks after one cluster until it is dropped.
+pub struct Resident {
+    pub findings: Findings,
+    standing: watch::Sender<Standing>,
+    ready: watch::Sender<bool>,
+    since: Instant,
+    _tasks: JoinSet<()>,
+}
+
+impl Resident {
+    /// Moves in. `member`: a client of the cluster's API server.
+    pub fn begin(
+        server: &Arc<Server>,
+        cluster: &Cluster,
+        member: kube::Client,
+        period: Duration,
+        metrics: Metrics,
+    ) -> Self {
+        let name = cluster.name().to_owned();
+        let (standing, known) = watch::channel(Standing {
+            cluster: Arc::new(cluster.clone()),
+            removed: false,
+        });
+        let (ready, is_ready) = watch::channel(false);
+        let site = Site {
+            control: Caller::new(control(server, &name), CONTROL_DEADLINE),
+            member: Caller::new(member, MEMBER_DEADLINE),
+            cluster: name,
+            standing: known,
+            ready: is_ready,
+            topology_keys: Vec::new(),
+            period,
+            metrics,
+        };
+        let mut tasks = JoinSet::new();
+        Self {
+            findings: site.open(&mut tasks),
+            standing,
+            ready,
+            since: Instant::now(),
+            _tasks: tasks,
+        }
+    }
+
+    /// Whether it is still finding out about the cluster.
+    pub fn settles(&self) -> bool {
+        !self.findings.is_complete() && self.since.elapsed() < SETTLES
+    }
+
+    /// Hears how the cluster stands.
+    pub fn tell(&self, cluster: Cluster) {
+        let is_ready = cluster.is_ready();
+        self.standing
+            .send_if_modified(|standing| newer(standing, cluster));
+        self.ready
+            .send_if_modified(|known| std::mem::replace(known, is_ready) != is_ready);
+    }
+}
+
+/// A client of this API server that may do what the cluster's agent might, and nothing else.
+fn control(server: &Arc<Server>, cluster: &str) -> kube::Client {
+    let user = Arc::new(UserInfo {
+        name: identity::agent_user(cluster),
+        groups: vec![identity::AGENTS_GROUP.to_owned()],
+        ..UserInfo::default()
+    });
+    let server = Arc::clone(server);
+    let service = tower::service_fn(move |request: Request<Body>| {
+        let (server, user) = (Arc::clone(&server), Arc::clone(&user));
+        async move { Ok::<_, Infallible>(server.answer_as(user, request).await) }
+    });
+    kube::Client::new(service, "default")
+}

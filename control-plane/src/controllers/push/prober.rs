@@ -1,0 +1,348 @@
+//! Asks every cluster in push mode how it is, period after period, and writes what came of it. One that answers gets a
+//! [`Resident`], who finds out the rest and sees to what is placed there.
+
+use std::{
+    collections::HashMap,
+    hash::{DefaultHasher, Hash, Hasher},
+    sync::Arc,
+    time::Duration,
+};
+
+use evenkeel_api::{Server, kind::Kind, loopback::Client, patch::merge, status::Failure};
+use evenkeel_member::status::{probe::probe, report::Report};
+use evenkeel_runtime::{queue, queue::Turn};
+use evenkeel_shared::{
+    cluster::Cluster,
+    health,
+    health::{Debounce, Observation, Published, Thresholds, debounce::standing_for},
+    well_known::READY,
+};
+use evenkeel_store::{Key, Object, Store};
+use parking_lot::Mutex;
+use prometheus_client::{
+    encoding::EncodeLabelSet,
+    metrics::{counter::Counter, family::Family},
+    registry::Registry,
+};
+use serde_json::Value;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    connection::{Credentials, Reach, ReachError, is_push},
+    member::Resident,
+};
+use crate::{
+    cache::{fleet, fleet::Fleet},
+    clock,
+};
+
+/// Probes under way at a time. High: a thousand clusters that hang until the deadline delay no other.
+const CONCURRENCY: usize = 2_000;
+/// How often it is asked what is known of a cluster that was just reached for the first time.
+const SOON: Duration = Duration::from_secs(1);
+
+/// How the control plane probes; the same as an agent's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Knobs {
+    pub period: Duration,
+    pub timeout: Duration,
+    pub success_threshold: Duration,
+    pub failure_threshold: Duration,
+}
+
+impl Default for Knobs {
+    fn default() -> Self {
+        Self {
+            period: Duration::from_secs(10),
+            timeout: Duration::from_secs(5),
+            success_threshold: Duration::from_secs(30),
+            failure_threshold: Duration::from_secs(30),
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct Outcome {
+    outcome: &'static str,
+}
+
+/// What the prober counts.
+#[derive(Clone, Debug, Default)]
+pub struct Metrics {
+    probes: Family<Outcome, Counter>,
+    members: evenkeel_member::metrics::Metrics,
+}
+
+impl Metrics {
+    /// Registers them.
+    pub fn register(&self, registry: &mut Registry) {
+        registry.register(
+            "evenkeel_push_probes",
+            "Probes of clusters in push mode by what they found",
+            self.probes.clone(),
+        );
+        let registry = registry.sub_registry_with_prefix("evenkeel_push");
+        self.members.register_counters(registry);
+    }
+}
+
+/// What the prober works with.
+pub struct Prober {
+    pub server: Arc<Server>,
+    pub store: Store,
+    pub client: Client,
+    pub clusters: Arc<Kind>,
+    pub fleet: Arc<Fleet>,
+    pub knobs: Knobs,
+    pub metrics: Metrics,
+    began: Instant,
+    watched: Mutex<HashMap<Arc<str>, Watched>>,
+}
+
+/// What is remembered of a cluster between its turns.
+struct Watched {
+    uid: String,
+    debounce: Debounce,
+    /// When it was first looked at, and how long its condition had stood by then: moments are counted from that
+    /// condition's last transition, so that none lies before zero.
+    since: Instant,
+    before: Duration,
+    /// The last probe, and what the spec said of the way then.
+    probed: Option<(Instant, Result<Reach, ReachError>)>,
+    connection: Option<Connection>,
+}
+
+/// A client, and what it was made from.
+struct Connection {
+    reach: Reach,
+    credentials: Credentials,
+    client: kube::Client,
+    /// There from the first good answer on.
+    resident: Option<Resident>,
+}
+
+impl Watched {
+    fn resident(&self) -> Option<&Resident> {
+        self.connection.as_ref()?.resident.as_ref()
+    }
+
+    /// How often it is looked at.
+    fn pace(&self, period: Duration) -> Duration {
+        match self.resident() {
+            Some(resident) if resident.settles() => period.min(SOON),
+            _ => period,
+        }
+    }
+
+    fn begin(cluster: &Cluster, uid: String) -> Self {
+        let condition = cluster.condition(READY);
+        let now = clock::now();
+        let before = condition.map_or(Duration::ZERO, |ready| standing_for(ready, now));
+        Self {
+            uid,
+            debounce: Debounce::resume(condition.map(Published::of), before, before),
+            since: Instant::now(),
+            before,
+            probed: None,
+            connection: None,
+        }
+    }
+}
+
+impl Prober {
+    pub fn new(
+        server: Arc<Server>,
+        store: Store,
+        client: Client,
+        clusters: Arc<Kind>,
+        fleet: Arc<Fleet>,
+        knobs: Knobs,
+        metrics: Metrics,
+    ) -> Self {
+        Self {
+            server,
+            store,
+            client,
+            clusters,
+            fleet,
+            knobs,
+            metrics,
+            began: Instant::now(),
+            watched: Mutex::default(),
+        }
+    }
+
+    /// Probes until `stop`.
+    pub async fn run(&self, stop: CancellationToken) {
+        let due = self.fleet.subscribe();
+        queue::run(due, CONCURRENCY, stop, |name| self.turn(name)).await;
+        // Another process may lead by now, and have its own residents.
+        self.watched.lock().clear();
+    }
+
+    async fn turn(&self, name: Arc<str>) -> Turn {
+        let found = self.store.get(&Key::new(fleet::resource(), None, &name));
+        let cluster = found.as_ref().and_then(|object| read(object));
+        let (Some(object), Some(cluster)) = (found, cluster) else {
+            self.watched.lock().remove(&name);
+            return Turn::Done;
+        };
+        // One that is being deleted is looked after until it is gone: its copies are to go first.
+        if !is_push(&cluster.spec) {
+            self.watched.lock().remove(&name);
+            return Turn::Done;
+        }
+        let known = self.watched.lock().remove(&name);
+        let uid = cluster.metadata.uid.clone().unwrap_or_default();
+        let mut watched = match known.filter(|watched| watched.uid == uid) {
+            Some(watched) => watched,
+            None => Watched::begin(&cluster, uid),
+        };
+        let reach = Reach::of(&cluster.spec);
+        let wait = self.wait(&name, &reach, &watched);
+        let next = if wait.is_zero() {
+            watched.probed = Some((Instant::now(), reach.clone()));
+            self.look(&name, &cluster, &object, reach, &mut watched)
+                .await;
+            watched.pace(self.knobs.period)
+        } else {
+            wait
+        };
+        self.watched.lock().insert(name, watched);
+        Turn::Again(next)
+    }
+
+    /// How long its next probe has to wait. The clusters that are there at the start are spread over the first period;
+    /// one that is to be reached in another way is asked at once.
+    fn wait(&self, name: &str, reach: &Result<Reach, ReachError>, watched: &Watched) -> Duration {
+        let period = watched.pace(self.knobs.period);
+        match &watched.probed {
+            Some((at, before)) if before == reach => period.saturating_sub(at.elapsed()),
+            None if watched.since.duration_since(self.began) < period => {
+                let mut hasher = DefaultHasher::new();
+                name.hash(&mut hasher);
+                let share = (hasher.finish() % 1_000) as f64 / 1_000.0;
+                period.mul_f64(share).saturating_sub(self.began.elapsed())
+            }
+            _ => Duration::ZERO,
+        }
+    }
+
+    async fn look(
+        &self,
+        name: &str,
+        cluster: &Cluster,
+        object: &Object,
+        reach: Result<Reach, ReachError>,
+        watched: &mut Watched,
+    ) {
+        let client = reach.and_then(|reach| self.connect(reach, watched));
+        let observation = match client {
+            Ok(client) => probe(&client, self.knobs.timeout).await,
+            Err(error) => Observation::Unreachable(error.to_string()),
+        };
+        let outcome = if observation.is_healthy() {
+            "ok"
+        } else {
+            "failed"
+        };
+        self.metrics
+            .probes
+            .get_or_create(&Outcome { outcome })
+            .inc();
+        if observation.is_healthy()
+            && let Some(connection) = &mut watched.connection
+            && connection.resident.is_none()
+        {
+            connection.resident = Some(Resident::begin(
+                &self.server,
+                cluster,
+                connection.client.clone(),
+                self.knobs.period,
+                self.metrics.members.clone(),
+            ));
+        }
+        if let Err(failure) = self.publish(cluster, object, &observation, watched).await {
+            tracing::warn!(cluster = name, error = %failure.message, "status not written");
+        }
+    }
+
+    /// The client of before, unless the spec or the Secret has changed.
+    fn connect(&self, reach: Reach, watched: &mut Watched) -> Result<kube::Client, ReachError> {
+        let secret = self
+            .store
+            .get(&reach.secret())
+            .and_then(|object| serde_json::from_slice::<Value>(&object.json).ok());
+        let credentials = reach.credentials(secret.as_ref())?;
+        if let Some(known) = &watched.connection
+            && known.reach == reach
+            && known.credentials == credentials
+        {
+            return Ok(known.client.clone());
+        }
+        let client = reach.client(&credentials, self.knobs.timeout)?;
+        watched.connection = Some(Connection {
+            reach,
+            credentials,
+            client: client.clone(),
+            resident: None,
+        });
+        Ok(client)
+    }
+
+    /// Writes the Ready condition and what else is known, where it changed.
+    async fn publish(
+        &self,
+        cluster: &Cluster,
+        object: &Object,
+        observation: &Observation,
+        watched: &mut Watched,
+    ) -> Result<(), Failure> {
+        let standing = cluster.condition(READY);
+        let decision = watched.debounce.observe(
+            observation,
+            standing.map(Published::of),
+            Thresholds {
+                success: self.knobs.success_threshold,
+                failure: self.knobs.failure_threshold,
+            },
+            watched.before + watched.since.elapsed(),
+        );
+        let now = clock::now();
+        let ready = health::ready(observation, decision, standing, now);
+        let known = watched.resident();
+        let report =
+            known.map_or_else(Report::default, |known| known.findings.report(cluster, now));
+        let report = Report {
+            ready: Some(ready),
+            ..report
+        };
+        let Some(change) = report.patch(cluster, false) else {
+            if let Some(resident) = known {
+                resident.tell(cluster.clone());
+            }
+            return Ok(());
+        };
+        let internal = |error: serde_json::Error| Failure::internal(error.to_string());
+        let value: Value = serde_json::from_slice(&object.json).map_err(internal)?;
+        let value = merge::apply(&value, change);
+        // Against the revision that was read: what others wrote meanwhile is seen with the next probe.
+        match self.client.update_status(&self.clusters, None, value).await {
+            Ok(written) => {
+                if let Some(resident) = known
+                    && let Ok(cluster) = serde_json::from_value(written)
+                {
+                    resident.tell(cluster);
+                }
+                Ok(())
+            }
+            Err(failure) if matches!(failure.code.as_u16(), 404 | 409) => Ok(()),
+            Err(failure) => Err(failure),
+        }
+    }
+}
+
+fn read(object: &Object) -> Option<Cluster> {
+    serde_json::from_slice(&object.json).ok()
+}

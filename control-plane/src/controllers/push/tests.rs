@@ -1,0 +1,110 @@
+use evenkeel_shared::cluster::{ClusterSpec, LocalSecretReference, SyncMode};
+use serde_json::{Value, json};
+
+use super::connection::Reach;
+
+const PEM: &str = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
+
+fn base64(text: &str) -> String {
+    use base64::Engine as _;
+    base64::engine::general_purpose::STANDARD.encode(text)
+}
+
+fn spec(change: impl FnOnce(&mut ClusterSpec)) -> ClusterSpec {
+    let mut spec = ClusterSpec {
+        sync_mode: Some(SyncMode::Push),
+        api_endpoint: "https://10.0.0.1:6443".into(),
+        secret_ref: Some(LocalSecretReference {
+            namespace: "karmada-cluster".into(),
+            name: "north".into(),
+        }),
+        ..ClusterSpec::default()
+    };
+    change(&mut spec);
+    spec
+}
+
+#[test]
+fn what_a_spec_lacks_is_named_by_its_field() {
+    type Change = fn(&mut ClusterSpec);
+    let table: [(&str, Change, &str); 6] = [
+        ("whole", |_| {}, ""),
+        (
+            "no endpoint",
+            |spec| spec.api_endpoint.clear(),
+            "spec.apiEndpoint is empty",
+        ),
+        (
+            "no secret",
+            |spec| spec.secret_ref = None,
+            "spec.secretRef is empty",
+        ),
+        (
+            "no URL",
+            |spec| spec.api_endpoint = "10.0.0.1".into(),
+            "spec.apiEndpoint: it needs a scheme and a host",
+        ),
+        (
+            "no proxy URL",
+            |spec| spec.proxy_url = "proxy".into(),
+            "spec.proxyURL: it needs a scheme and a host",
+        ),
+        (
+            "proxy header",
+            |spec| {
+                spec.proxy_header.insert("x".into(), "y".into());
+            },
+            "spec.proxyHeader is not supported by this control plane",
+        ),
+    ];
+    for (name, change, expected) in table {
+        let found =
+            Reach::of(&spec(change)).map_or_else(|error| error.to_string(), |_| String::new());
+        assert_eq!(found, expected, "{name}");
+    }
+}
+
+#[test]
+fn what_a_secret_lacks_is_named_by_its_key_and_never_shown() {
+    let reach = Reach::of(&spec(|_| {})).unwrap();
+    let data = |token: Value, bundle: Value| json!({"data": {"token": token, "caBundle": bundle}});
+    let table = [
+        (
+            "whole",
+            Some(data(base64("hush").into(), base64(PEM).into())),
+            "",
+        ),
+        (
+            "the machine's authorities",
+            Some(data(base64("hush").into(), Value::Null)),
+            "",
+        ),
+        (
+            "no Secret",
+            None,
+            "spec.secretRef: the Secret karmada-cluster/north is not there",
+        ),
+        (
+            "no token",
+            Some(data(Value::Null, base64(PEM).into())),
+            "spec.secretRef: the Secret karmada-cluster/north has no token",
+        ),
+        (
+            "token is no base64",
+            Some(data("hush!".into(), base64(PEM).into())),
+            "spec.secretRef: token of the Secret karmada-cluster/north is no base64 text",
+        ),
+        (
+            "bundle without certificates",
+            Some(data(base64("hush").into(), base64("hush").into())),
+            "spec.secretRef: caBundle of the Secret karmada-cluster/north is without a certificate",
+        ),
+    ];
+    for (name, secret, expected) in table {
+        let found = reach
+            .credentials(secret.as_ref())
+            .map_or_else(|error| error.to_string(), |_| String::new());
+        assert_eq!(found, expected, "{name}");
+        assert!(!found.contains("hush"), "{name}");
+    }
+}

@@ -1,0 +1,320 @@
+//! Somebody asks for workloads to be placed from scratch: their bindings are told so, once, and it is written down how that went.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use evenkeel_api::{
+    kind::{Kind, Table},
+    loopback::{Client, Preconditions},
+    status::Failure,
+};
+use evenkeel_runtime::{
+    queue,
+    queue::{Due, Turn},
+};
+use evenkeel_shared::{
+    binding::ResourceBinding,
+    condition, names,
+    rebalancer::{
+        ObservedWorkload, RebalanceResult, RebalancedWorkload, RebalancerStatus, WorkloadRebalancer,
+    },
+};
+use evenkeel_store::{Key, Scope, Store};
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use tokio_util::sync::CancellationToken;
+
+use crate::clock;
+
+/// Requests that are seen to at a time.
+const CONCURRENCY: usize = 4;
+/// Why a workload is not placed from scratch: it is not placed at all. The word is the reference's.
+const NO_BINDING: &str = "ReferencedBindingNotFound";
+
+/// Carries requests out.
+pub struct Controller {
+    store: Store,
+    client: Client,
+    requests: Arc<Kind>,
+    bindings: Arc<Kind>,
+    cluster_bindings: Arc<Kind>,
+}
+
+/// The workloads that still have to be seen to: those of the spec of which nothing is written down.
+fn left(request: &WorkloadRebalancer) -> Vec<&RebalancedWorkload> {
+    let status = request.status.as_ref();
+    let seen = status.map_or(&[][..], |status| status.observed_workloads.as_slice());
+    let is_new = |workload: &&RebalancedWorkload| {
+        let mut seen = seen.iter().filter(|one| one.result.is_some());
+        seen.all(|one| one.workload != **workload)
+    };
+    request.spec.workloads.iter().filter(is_new).collect()
+}
+
+/// What is written down once all are seen to. What was asked for stays written down when it leaves the spec.
+fn settled(
+    request: &WorkloadRebalancer,
+    found: Vec<ObservedWorkload>,
+    now: Timestamp,
+) -> RebalancerStatus {
+    let before = request.status.clone().unwrap_or_default();
+    let wanted = |one: &ObservedWorkload| {
+        one.result == Some(RebalanceResult::Successful)
+            || request.spec.workloads.contains(&one.workload)
+    };
+    let changed = !found.is_empty() || before.finish_time.is_none();
+    let mut all = before.observed_workloads;
+    all.retain(|one| one.result.is_some() && wanted(one));
+    all.extend(found);
+    let order = |one: &ObservedWorkload| {
+        let workload = &one.workload;
+        [
+            workload.api_version.clone(),
+            workload.kind.clone(),
+            workload.namespace.clone(),
+            workload.name.clone(),
+        ]
+    };
+    all.sort_by_cached_key(order);
+    RebalancerStatus {
+        observed_workloads: all,
+        observed_generation: request.metadata.generation,
+        finish_time: if changed {
+            Some(Time(condition::whole_second(now)))
+        } else {
+            before.finish_time
+        },
+    }
+}
+
+/// How long a request that is done still stays; `None`: for ever.
+fn stays(request: &WorkloadRebalancer, now: Timestamp) -> Option<Duration> {
+    let finished = request.status.as_ref()?.finish_time.as_ref()?.0;
+    let life = request.spec.ttl_seconds_after_finished?;
+    let left = i64::from(life) - now.duration_since(finished).as_secs();
+    Some(Duration::from_secs(u64::try_from(left).unwrap_or(0)))
+}
+
+impl Controller {
+    /// # Errors
+    /// The name of a kind that is not served.
+    pub fn new(store: Store, client: Client, table: &Table) -> Result<Self, &'static str> {
+        let find =
+            |group: &str, kind: &'static str| table.find_kind(group, kind).cloned().ok_or(kind);
+        Ok(Self {
+            store,
+            client,
+            requests: find("apps.karmada.io", WorkloadRebalancer::KIND)?,
+            bindings: find("work.karmada.io", "ResourceBinding")?,
+            cluster_bindings: find("work.karmada.io", "ClusterResourceBinding")?,
+        })
+    }
+
+    /// Until `stop`.
+    pub async fn run(&self, stop: CancellationToken) {
+        let due = Due::<Key>::default();
+        tokio::join!(
+            self.follow(&due, &stop),
+            queue::run(due.clone(), CONCURRENCY, stop.clone(), |key| self.turn(key)),
+        );
+    }
+
+    async fn follow(&self, due: &Due<Key>, stop: &CancellationToken) {
+        loop {
+            let scope = Scope::all(self.requests.resource());
+            let (listing, mut events) = self.store.list_and_watch(&scope);
+            due.mark_all(listing.objects.iter().map(|object| object.key.clone()));
+            drop(listing);
+            loop {
+                let event = tokio::select! {
+                    () = stop.cancelled() => return,
+                    event = events.next() => event,
+                };
+                match event {
+                    None => return,
+                    Some(Ok(event)) => due.mark(event.object.key.clone()),
+                    Some(Err(_)) => break,
+                }
+            }
+        }
+    }
+
+    async fn turn(&self, key: Key) -> Turn {
+        match self.see_to(&key).await {
+            Ok(None) => Turn::Done,
+            Ok(Some(after)) => Turn::Again(after),
+            // Somebody else was faster, and marked it again.
+            Err(failure) if failure.reason == "Conflict" => Turn::Again(Duration::from_millis(50)),
+            Err(failure) => {
+                tracing::warn!(request = key.name(), error = %failure.message, "cannot rebalance");
+                Turn::Failed
+            }
+        }
+    }
+
+    async fn see_to(&self, key: &Key) -> Result<Option<Duration>, Failure> {
+        let Some(object) = self.store.get(key) else {
+            return Ok(None);
+        };
+        let request: WorkloadRebalancer = decode(&object.json)?;
+        if request.metadata.deletion_timestamp.is_some() {
+            return Ok(None);
+        }
+        let mut found = Vec::new();
+        let mut seen = BTreeSet::new();
+        for workload in left(&request) {
+            let binding = names::binding_name(&workload.kind, &workload.name);
+            if !seen.insert((workload.namespace.clone(), binding.clone())) {
+                continue;
+            }
+            let is_there = self.ask(&request, workload, &binding).await?;
+            found.push(ObservedWorkload {
+                workload: workload.clone(),
+                result: Some(if is_there {
+                    RebalanceResult::Successful
+                } else {
+                    RebalanceResult::Failed
+                }),
+                reason: if is_there {
+                    String::new()
+                } else {
+                    NO_BINDING.to_owned()
+                },
+            });
+        }
+        let now = clock::now();
+        let status = settled(&request, found, now);
+        if request.status.as_ref() != Some(&status) {
+            let mut request = request;
+            request.status = Some(status);
+            let body = encode(&request)?;
+            self.client
+                .update_status(&self.requests, None, body)
+                .await?;
+            // Its own change marks it again.
+            return Ok(None);
+        }
+        match stays(&request, now) {
+            Some(left) if left.is_zero() => {
+                let same = Preconditions {
+                    uid: request.metadata.uid.clone(),
+                    ..Preconditions::default()
+                };
+                self.client
+                    .delete(&self.requests, None, key.name(), &same)
+                    .await?;
+                Ok(None)
+            }
+            left => Ok(left),
+        }
+    }
+
+    /// Tells a binding that a decision from scratch is wanted; whether there is such a binding. One that was told so later than the
+    /// request was made has had it.
+    async fn ask(
+        &self,
+        request: &WorkloadRebalancer,
+        workload: &RebalancedWorkload,
+        name: &str,
+    ) -> Result<bool, Failure> {
+        let namespace = Some(workload.namespace.as_str()).filter(|name| !name.is_empty());
+        let kind = match namespace {
+            Some(_) => &self.bindings,
+            None => &self.cluster_bindings,
+        };
+        let Some(object) = self.store.get(&Key::new(kind.resource(), namespace, name)) else {
+            return Ok(false);
+        };
+        let mut binding: ResourceBinding = decode(&object.json)?;
+        let asked = request.metadata.creation_timestamp.clone();
+        if binding.spec.reschedule_triggered_at < asked {
+            binding.spec.reschedule_triggered_at = asked;
+            self.client
+                .update(kind, namespace, encode(&binding)?)
+                .await?;
+        }
+        Ok(true)
+    }
+}
+
+fn decode<T: serde::de::DeserializeOwned>(json: &[u8]) -> Result<T, Failure> {
+    serde_json::from_slice(json).map_err(|error| Failure::internal(error.to_string()))
+}
+
+fn encode<T: serde::Serialize>(object: &T) -> Result<serde_json::Value, Failure> {
+    serde_json::to_value(object).map_err(|error| Failure::internal(error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn workload(name: &str) -> Value {
+        json!({"apiVersion": "apps/v1", "kind": "Deployment", "namespace": "shop", "name": name})
+    }
+
+    fn request(names: &[&str], observed: &[(&str, &str)]) -> WorkloadRebalancer {
+        let workloads: Vec<_> = names.iter().map(|name| workload(name)).collect();
+        let observed: Vec<_> = observed
+            .iter()
+            .map(|(name, result)| json!({"workload": workload(name), "result": result}))
+            .collect();
+        serde_json::from_value(json!({
+            "metadata": {"name": "r", "generation": 2},
+            "spec": {"workloads": workloads, "ttlSecondsAfterFinished": 60},
+            "status": {"observedWorkloads": observed, "finishTime": "2026-01-02T03:04:05Z"},
+        }))
+        .unwrap()
+    }
+
+    fn at(text: &str) -> Timestamp {
+        text.parse().unwrap()
+    }
+
+    #[test]
+    fn what_is_written_down_is_not_done_again_and_what_is_new_is() {
+        let request = request(
+            &["a", "b"],
+            &[("a", "Successful"), ("c", "Successful"), ("d", "Failed")],
+        );
+        let left = left(&request);
+        assert_eq!(
+            left.iter().map(|one| one.name.as_str()).collect::<Vec<_>>(),
+            ["b"]
+        );
+        let found = ObservedWorkload {
+            workload: left[0].clone(),
+            result: Some(RebalanceResult::Failed),
+            reason: NO_BINDING.into(),
+        };
+        let later = at("2026-01-02T04:00:00Z");
+        let status = settled(&request, vec![found], later);
+        let names: Vec<_> = status
+            .observed_workloads
+            .iter()
+            .map(|one| one.workload.name.as_str())
+            .collect();
+        assert_eq!(names, ["a", "b", "c"]);
+        assert_eq!(
+            (status.observed_generation, status.finish_time),
+            (Some(2), Some(Time(later)))
+        );
+    }
+
+    #[test]
+    fn a_request_that_is_done_goes_when_its_time_is_over() {
+        let done = request(&["a"], &[("a", "Successful")]);
+        let now = at("2026-01-02T03:04:35Z");
+        let status = settled(&done, Vec::new(), now);
+        assert_eq!(
+            status.finish_time,
+            done.status.as_ref().unwrap().finish_time
+        );
+        assert_eq!(stays(&done, now), Some(Duration::from_secs(30)));
+        assert_eq!(
+            stays(&done, at("2026-01-03T00:00:00Z")),
+            Some(Duration::ZERO)
+        );
+    }
+}

@@ -1,0 +1,488 @@
+//! The audit log's file: lines through a bounded queue to a thread that writes them, and rotation by size.
+//!
+//! 1. Whoever has a line hands it over and goes on. The queue holds [`QUEUE_BYTES`]; when it is full, or the file
+//!    cannot be written, lines are lost: they are counted, and the process serves on. A heartbeat never waits for a disk.
+//! 2. A file that would grow beyond its size becomes FILE.1, FILE.1 becomes FILE.2, and the oldest goes.
+//! 3. What is in the queue when the process ends is written before it does.
+
+use std::{
+    fs::{self, File, OpenOptions},
+    io::{self, BufWriter, Write},
+    os::unix::fs::OpenOptionsExt as _,
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+        mpsc::{Receiver, SyncSender, TrySendError, sync_channel},
+    },
+    thread::JoinHandle,
+};
+
+use evenkeel_api::{
+    audit::{Audit, Level, Sink},
+    auth::{Attributes, UserInfo},
+};
+use evenkeel_shared::identity;
+use parking_lot::Mutex;
+use prometheus_client::{metrics::counter::Counter, registry::Registry};
+
+/// Bytes of lines that wait for the thread, at most.
+const QUEUE_BYTES: usize = 64 << 20;
+/// Lines that wait, at most.
+const QUEUE_LINES: usize = 1 << 16;
+
+/// Resources whose content is never in the log: those that hold secrets, and those that carry others' objects. The same
+/// that the reference server's own recommended policy names, and Works, in which Secrets travel to members.
+const CONFIDENTIAL: &[(&str, &str)] = &[
+    ("", "secrets"),
+    ("", "configmaps"),
+    ("", "serviceaccounts/token"),
+    ("authentication.k8s.io", "tokenreviews"),
+    ("work.karmada.io", "works"),
+];
+/// Paths that are asked for all the time and tell nothing.
+const SILENT: &[&str] = &["/healthz", "/livez", "/readyz", "/version", "/openapi"];
+
+/// Where the log goes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Target {
+    /// Standard output.
+    Stdout,
+    /// A file; those it was rotated to stand beside it.
+    File(PathBuf),
+}
+
+/// The audit log that the operator wants.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Options {
+    pub target: Target,
+    pub level: Level,
+    /// The size in bytes beyond which a file is rotated.
+    pub max_size: u64,
+    /// Rotated files that are kept.
+    pub max_backups: usize,
+}
+
+/// What the log counts.
+#[derive(Clone, Default)]
+struct Metrics {
+    lines: Counter,
+    dropped: Counter,
+    failed: Counter,
+}
+
+/// The open log.
+pub struct Log {
+    queue: Arc<Queue>,
+    thread: Option<JoinHandle<()>>,
+    metrics: Metrics,
+    level: Level,
+}
+
+struct Queue {
+    /// `None` after the end.
+    sender: Mutex<Option<SyncSender<Vec<u8>>>>,
+    bytes: Arc<AtomicUsize>,
+    limit: usize,
+    dropped: Counter,
+}
+
+impl Sink for Queue {
+    fn write(&self, line: Vec<u8>) {
+        let length = line.len();
+        let waiting = self.bytes.fetch_add(length, Ordering::Relaxed);
+        let taken = waiting + length <= self.limit
+            && match &*self.sender.lock() {
+                None => false,
+                Some(sender) => match sender.try_send(line) {
+                    Ok(()) => true,
+                    Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => false,
+                },
+            };
+        if !taken {
+            self.bytes.fetch_sub(length, Ordering::Relaxed);
+            self.dropped.inc();
+        }
+    }
+}
+
+impl Log {
+    /// Opens the log.
+    ///
+    /// # Errors
+    /// The file cannot be opened.
+    pub fn open(options: &Options) -> io::Result<Self> {
+        let out: Box<dyn Out> = match &options.target {
+            Target::Stdout => Box::new(Stdout),
+            Target::File(path) => {
+                Box::new(Files::open(path, options.max_size, options.max_backups)?)
+            }
+        };
+        Self::over(out, options.level, QUEUE_BYTES)
+    }
+
+    fn over(out: Box<dyn Out>, level: Level, limit: usize) -> io::Result<Self> {
+        let (sender, receiver) = sync_channel(QUEUE_LINES);
+        let metrics = Metrics::default();
+        let bytes = Arc::<AtomicUsize>::default();
+        let writer = Writer {
+            receiver,
+            bytes: Arc::clone(&bytes),
+            out,
+            metrics: metrics.clone(),
+            failing: false,
+        };
+        let thread = std::thread::Builder::new()
+            .name("audit".into())
+            .spawn(|| writer.run())?;
+        Ok(Self {
+            queue: Arc::new(Queue {
+                sender: Mutex::new(Some(sender)),
+                bytes,
+                limit,
+                dropped: metrics.dropped.clone(),
+            }),
+            thread: Some(thread),
+            metrics,
+            level,
+        })
+    }
+
+    /// What the API server has to do with it.
+    pub fn audit(&self) -> Audit {
+        Audit {
+            level: self.level,
+            confidential: CONFIDENTIAL,
+            silent: SILENT,
+            is_heartbeat: Arc::new(is_heartbeat),
+            sink: Arc::clone(&self.queue) as Arc<dyn Sink>,
+        }
+    }
+
+    /// Registers its metrics.
+    pub fn register(&self, registry: &mut Registry) {
+        for (name, help, counter) in [
+            (
+                "evenkeel_audit_lines",
+                "Lines written to the audit log",
+                &self.metrics.lines,
+            ),
+            (
+                "evenkeel_audit_lines_dropped",
+                "Lines lost because the audit log took them too slowly",
+                &self.metrics.dropped,
+            ),
+            (
+                "evenkeel_audit_lines_failed",
+                "Lines lost because the audit log could not be written",
+                &self.metrics.failed,
+            ),
+        ] {
+            registry.register(name, help, counter.clone());
+        }
+    }
+
+    /// Writes what waits and closes the log. Blocks.
+    pub fn close(&mut self) {
+        drop(self.queue.sender.lock().take());
+        if let Some(thread) = self.thread.take()
+            && thread.join().is_err()
+        {
+            tracing::error!("the audit log's thread panicked");
+        }
+    }
+}
+
+/// Agents' renewals, and the statuses that they write: with ten thousand of them, some two thousand a second.
+fn is_heartbeat(user: &UserInfo, attributes: &Attributes) -> bool {
+    let of_life = match (&*attributes.group, &*attributes.resource) {
+        ("coordination.k8s.io", "leases") => true,
+        ("cluster.karmada.io", "clusters") => attributes.subresource == "status",
+        _ => false,
+    };
+    of_life && identity::is_agent(&user.name, &user.groups)
+}
+
+/// Where lines end.
+trait Out: Send {
+    fn put(&mut self, line: &[u8]) -> io::Result<()>;
+    fn flush(&mut self) -> io::Result<()>;
+}
+
+struct Stdout;
+
+impl Out for Stdout {
+    fn put(&mut self, line: &[u8]) -> io::Result<()> {
+        let mut out = io::stdout().lock();
+        out.write_all(line)?;
+        out.write_all(b"\n")
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stdout().lock().flush()
+    }
+}
+
+/// A file, and those it was rotated to.
+struct Files {
+    path: PathBuf,
+    file: BufWriter<File>,
+    size: u64,
+    max_size: u64,
+    max_backups: usize,
+}
+
+impl Files {
+    fn open(path: &Path, max_size: u64, max_backups: usize) -> io::Result<Self> {
+        let (file, size) = append(path)?;
+        Ok(Self {
+            path: path.to_owned(),
+            file,
+            size,
+            max_size,
+            max_backups,
+        })
+    }
+
+    fn backup(&self, number: usize) -> PathBuf {
+        let mut name = self.path.clone().into_os_string();
+        name.push(format!(".{number}"));
+        name.into()
+    }
+
+    fn rotate(&mut self) -> io::Result<()> {
+        self.file.flush()?;
+        for number in (1..self.max_backups).rev() {
+            match fs::rename(self.backup(number), self.backup(number + 1)) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => {}
+            }
+        }
+        if self.max_backups == 0 {
+            fs::remove_file(&self.path)?;
+        } else {
+            fs::rename(&self.path, self.backup(1))?;
+        }
+        (self.file, self.size) = append(&self.path)?;
+        Ok(())
+    }
+}
+
+/// Opens a file to write behind what is in it; only its owner may read it.
+fn append(path: &Path) -> io::Result<(BufWriter<File>, u64)> {
+    let file = OpenOptions::new()
+        .append(true)
+        .create(true)
+        .mode(0o600)
+        .open(path)?;
+    let size = file.metadata()?.len();
+    Ok((BufWriter::with_capacity(64 << 10, file), size))
+}
+
+impl Out for Files {
+    fn put(&mut self, line: &[u8]) -> io::Result<()> {
+        let length = line.len() as u64 + 1;
+        if self.size > 0 && self.size + length > self.max_size {
+            self.rotate()?;
+        }
+        self.file.write_all(line)?;
+        self.file.write_all(b"\n")?;
+        self.size += length;
+        Ok(())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
+struct Writer {
+    receiver: Receiver<Vec<u8>>,
+    bytes: Arc<AtomicUsize>,
+    out: Box<dyn Out>,
+    metrics: Metrics,
+    /// The last line could not be written, and that was said.
+    failing: bool,
+}
+
+impl Writer {
+    fn run(mut self) {
+        while let Ok(first) = self.receiver.recv() {
+            let mut next = Some(first);
+            while let Some(line) = next {
+                let outcome = self.out.put(&line);
+                self.bytes.fetch_sub(line.len(), Ordering::Relaxed);
+                self.count(outcome);
+                next = self.receiver.try_recv().ok();
+            }
+            if let Err(error) = self.out.flush() {
+                self.say(&error);
+            }
+        }
+    }
+
+    fn count(&mut self, outcome: io::Result<()>) {
+        match outcome {
+            Ok(()) => {
+                self.metrics.lines.inc();
+                if std::mem::take(&mut self.failing) {
+                    tracing::info!("the audit log is written again");
+                }
+            }
+            Err(error) => {
+                self.metrics.failed.inc();
+                self.say(&error);
+            }
+        }
+    }
+
+    fn say(&mut self, error: &io::Error) {
+        if !std::mem::replace(&mut self.failing, true) {
+            tracing::error!(%error, "the audit log cannot be written: its lines are lost and counted");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn files(directory: &Path) -> Vec<(String, String)> {
+        let mut files: Vec<_> = fs::read_dir(directory)
+            .unwrap()
+            .map(|entry| {
+                let entry = entry.unwrap();
+                let name = entry.file_name().into_string().unwrap();
+                (name, fs::read_to_string(entry.path()).unwrap())
+            })
+            .collect();
+        files.sort();
+        files
+    }
+
+    fn write(log: &Log, lines: &[&str]) {
+        for line in lines {
+            log.queue.write(line.as_bytes().to_vec());
+        }
+    }
+
+    #[test]
+    fn files_are_rotated_by_size_and_the_oldest_goes() {
+        let directory = tempfile::tempdir().unwrap();
+        let options = |max_backups| Options {
+            target: Target::File(directory.path().join("log")),
+            level: Level::Metadata,
+            max_size: 10,
+            max_backups,
+        };
+        let mut log = Log::open(&options(2)).unwrap();
+        write(&log, &["one", "two", "three", "larger than a file", "five"]);
+        log.close();
+        let named = |name: &str, text: &str| (name.to_owned(), text.to_owned());
+        assert_eq!(
+            files(directory.path()),
+            [
+                named("log", "five\n"),
+                named("log.1", "larger than a file\n"),
+                named("log.2", "three\n"),
+            ]
+        );
+        // Another start goes on behind what is there.
+        let mut log = Log::open(&options(1)).unwrap();
+        write(&log, &["six", "seven"]);
+        log.close();
+        let now = files(directory.path());
+        assert_eq!(now[0], named("log", "seven\n"));
+        assert_eq!(now[1], named("log.1", "five\nsix\n"));
+        assert_eq!(log.metrics.lines.get(), 2);
+    }
+
+    #[test]
+    fn only_its_owner_may_read_it_and_what_stands_in_its_way_is_told() {
+        use std::os::unix::fs::PermissionsExt as _;
+        let directory = tempfile::tempdir().unwrap();
+        let options = |path: PathBuf| Options {
+            target: Target::File(path),
+            level: Level::Metadata,
+            max_size: 10,
+            max_backups: 0,
+        };
+        let path = directory.path().join("log");
+        Log::open(&options(path.clone())).unwrap().close();
+        let mode = fs::metadata(path).unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o600);
+        let error = Log::open(&options(directory.path().join("none/log")));
+        assert_eq!(error.err().unwrap().kind(), io::ErrorKind::NotFound);
+    }
+
+    /// Takes lines when it is let.
+    struct Slow(Receiver<()>);
+    impl Out for Slow {
+        fn put(&mut self, _: &[u8]) -> io::Result<()> {
+            self.0.recv().map_err(io::Error::other)
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_log_that_is_stuck_loses_lines_and_holds_nobody_up() {
+        let (go, gate) = sync_channel(0);
+        let mut log = Log::over(Box::new(Slow(gate)), Level::Metadata, 10).unwrap();
+        write(&log, &["1234", "5678", "too much"]);
+        assert_eq!(log.metrics.dropped.get(), 1);
+        go.send(()).unwrap();
+        go.send(()).unwrap();
+        drop(go);
+        log.close();
+        assert_eq!(log.metrics.lines.get(), 2);
+        assert_eq!(log.queue.bytes.load(Ordering::Relaxed), 0);
+        write(&log, &["after the end"]);
+        assert_eq!(log.metrics.dropped.get(), 2);
+    }
+
+    #[test]
+    fn what_cannot_be_written_is_counted() {
+        let (go, gate) = sync_channel(0);
+        drop(go);
+        let mut log = Log::over(Box::new(Slow(gate)), Level::Metadata, 100).unwrap();
+        write(&log, &["a", "b"]);
+        log.close();
+        assert_eq!((log.metrics.lines.get(), log.metrics.failed.get()), (0, 2));
+    }
+
+    #[test]
+    fn signs_of_life_are_those_of_agents() {
+        let user = |name: &str, group: &str| UserInfo {
+            name: name.into(),
+            groups: vec![group.into()],
+            ..UserInfo::default()
+        };
+        let agent = user("system:karmada:agent:north", identity::AGENTS_GROUP);
+        let admin = user("admin", "system:masters");
+        let resource = |group: &str, resource: &str, subresource: &str| Attributes {
+            group: group.into(),
+            resource: resource.into(),
+            subresource: subresource.into(),
+            ..Attributes::default()
+        };
+        let lease = resource("coordination.k8s.io", "leases", "");
+        let status = resource("cluster.karmada.io", "clusters", "status");
+        for (user, attributes, expected) in [
+            (&agent, &lease, true),
+            (&agent, &status, true),
+            (&admin, &lease, false),
+            (&admin, &status, false),
+            (
+                &agent,
+                &resource("cluster.karmada.io", "clusters", ""),
+                false,
+            ),
+            (&agent, &resource("", "leases", ""), false),
+        ] {
+            assert_eq!(is_heartbeat(user, attributes), expected, "{attributes:?}");
+        }
+    }
+}

@@ -1,0 +1,377 @@
+//! What every process runs, and what one does for all that share the store.
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use evenkeel_api::{
+    Server,
+    kind::{Kind, Registry},
+    lifecycle,
+    loopback::Client,
+};
+use evenkeel_cloud::{clouds::Providers, transport::Trust};
+use evenkeel_store::{Fence, Store};
+use prometheus_client::{metrics::gauge::Gauge, registry::Registry as MetricsRegistry};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use super::{FINISH, Ready, ServeError, metrics};
+use crate::{
+    auth,
+    auth::prepare,
+    cache::{fleet::Fleet, topology},
+    cli::Settings,
+    clock,
+    clock::Stopwatch,
+    controllers::{
+        cluster::{
+            controller::{Controller as Clusters, Kinds},
+            system_namespaces,
+        },
+        cluster_health::{
+            heartbeats::Hearing, isolation::Isolation, metrics::Metrics as LivenessMetrics,
+            monitor::Monitor, relay, relay::Pace,
+        },
+        event_ttl,
+        hosted::setup::{Hosting, Shown as HostedFigures},
+        inventory,
+        propagation::{
+            Controller as Propagation, eviction_gate::Guard,
+            eviction_metrics::Metrics as FailoverMetrics, metrics::Metrics as PlacementMetrics,
+        },
+        push::prober::{Metrics as PushMetrics, Prober},
+        rebalancer::Controller as Rebalancer,
+        registration,
+        registration::{FleetView, controller::Enrolment, signer::Lifetimes},
+    },
+    pki,
+    pki::Pki,
+};
+
+/// Before another try to lead, after one that failed.
+const AGAIN: Duration = Duration::from_secs(1);
+
+/// The URL that joining agents are told to dial.
+fn advertised(settings: &Settings, pki: &Pki) -> String {
+    let Some(name) = settings.advertise.first() else {
+        return pki.local_server().to_owned();
+    };
+    let port = pki
+        .local_server()
+        .rsplit_once(':')
+        .map_or("6443", |(_, port)| port);
+    match name.parse::<std::net::Ipv6Addr>() {
+        Ok(ip) => format!("https://[{ip}]:{port}"),
+        Err(_) => format!("https://{name}:{port}"),
+    }
+}
+
+/// Everything that controllers are made of.
+#[derive(Clone)]
+pub(super) struct Parts {
+    /// See [`relay::replica_name`].
+    pub replica: Arc<str>,
+    pub settings: Settings,
+    pub server: Arc<Server>,
+    pub client: Client,
+    pub store: Store,
+    pub registry: Arc<Registry>,
+    pub fleet: Arc<Fleet>,
+    pub hearing: Arc<Hearing>,
+    pub isolation: Isolation,
+    pub pki: Arc<Pki>,
+    pub joining: Arc<FleetView>,
+    pub stopwatch: Stopwatch,
+    pub figures: Figures,
+}
+
+/// What metrics show of controllers, over all the times that they run.
+#[derive(Clone)]
+pub(super) struct Figures {
+    liveness: LivenessMetrics,
+    push: PushMetrics,
+    failover: FailoverMetrics,
+    placement: PlacementMetrics,
+    hosted: HostedFigures,
+    leads: Gauge,
+}
+
+impl Figures {
+    pub fn register(registry: &mut MetricsRegistry, store: Store, stopwatch: Stopwatch) -> Self {
+        let figures = Self {
+            liveness: LivenessMetrics::default(),
+            push: PushMetrics::default(),
+            failover: FailoverMetrics::default(),
+            placement: PlacementMetrics::default(),
+            hosted: HostedFigures::register(registry),
+            leads: Gauge::default(),
+        };
+        metrics::register(registry, store, stopwatch);
+        figures.liveness.register(registry);
+        figures.push.register(registry);
+        figures.failover.register(registry);
+        figures.placement.register(registry);
+        registry.register(
+            "evenkeel_leader",
+            "Whether this process runs the controllers, of all that share its store",
+            figures.leads.clone(),
+        );
+        figures
+    }
+}
+
+impl Parts {
+    /// Starts what every process does.
+    pub async fn follow(
+        &self,
+        controllers: &TaskTracker,
+        stop: &CancellationToken,
+    ) -> Result<(), ServeError> {
+        controllers.spawn({
+            let (fleet, store, stop) = (Arc::clone(&self.fleet), self.store.clone(), stop.clone());
+            async move { fleet.run(store, stop).await }
+        });
+        self.fleet.synced().await;
+        topology::follow(&self.store, &self.fleet, controllers, stop).await;
+        inventory::setup::serve(&self.store, &self.client, &self.registry, controllers, stop)
+            .map_err(ServeError::MissingKind)?;
+        controllers.spawn({
+            let (pki, stop) = (Arc::clone(&self.pki), stop.clone());
+            async move { pki.run(clock::wall(), stop).await }
+        });
+        Ok(())
+    }
+
+    /// Leads whenever nobody else does, until `stop`.
+    pub async fn take_turns(
+        self,
+        ready: Arc<Ready>,
+        address: SocketAddr,
+        tasks: TaskTracker,
+        stop: CancellationToken,
+    ) {
+        let host = pki::host_name().unwrap_or_else(|| address.ip().to_string());
+        let name = format!("{host}:{}", address.port());
+        let pace = Pace::of(&self.settings.liveness);
+        while !stop.is_cancelled() {
+            let looks_on = stop.child_token();
+            match self.propagation(FailoverMetrics::default(), PlacementMetrics::default()) {
+                Err(error) => tracing::error!(%error, "cannot explain placements"),
+                Ok(propagation) => {
+                    let looks_on = looks_on.clone();
+                    tasks.spawn(async move { propagation.look_on(looks_on).await });
+                }
+            }
+            let leadership = tokio::select! {
+                () = stop.cancelled() => return,
+                leadership = self.store.campaign(&name) => leadership,
+                () = relay::tell(&self.store, &self.replica, &self.hearing, &self.isolation, self.stopwatch, pace) => return,
+            };
+            // It need not tell itself.
+            self.isolation.set_mute(false);
+            tracing::info!(%name, "leading");
+            let (term, controllers) = (stop.child_token(), TaskTracker::new());
+            let fence = leadership.fence().cloned();
+            let led = self.clone().lead(fence, &ready, &controllers, &term).await;
+            looks_on.cancel();
+            if let Err(error) = &led {
+                tracing::error!(%error, "cannot lead");
+                tokio::time::sleep(AGAIN).await;
+            } else {
+                tokio::select! {
+                    () = stop.cancelled() => {}
+                    () = leadership.lost() => tracing::warn!("the leadership is lost: another one takes over"),
+                }
+            }
+            self.figures.leads.set(0);
+            term.cancel();
+            controllers.close();
+            if tokio::time::timeout(FINISH, controllers.wait())
+                .await
+                .is_err()
+            {
+                tracing::warn!(
+                    "controllers did not finish in time; nothing that they write counts any more"
+                );
+            }
+            ready.propagation.lock().take();
+            leadership.resign().await;
+        }
+    }
+
+    /// Starts what one process does for all that share the store.
+    pub async fn lead(
+        mut self,
+        leader: Option<Fence>,
+        ready: &Ready,
+        controllers: &TaskTracker,
+        stop: &CancellationToken,
+    ) -> Result<(), ServeError> {
+        self.client = self.client.leading(leader.clone());
+        let kinds = Kinds::of(&self.registry.table()).map_err(ServeError::MissingKind)?;
+        let events = self.kind("", "Event")?;
+        let Figures {
+            liveness,
+            push,
+            failover,
+            placement,
+            hosted,
+            leads,
+        } = self.figures.clone();
+        let ca = self.settings.hosted_ca.as_deref().map(std::fs::read);
+        let ca = ca.transpose().map_err(ServeError::HostedCa)?;
+        let clouds = Providers::new(
+            Trust::new(ca.as_deref())?,
+            self.settings.surroundings.clone(),
+            clock::wall(),
+        )?;
+        let hosting = Hosting {
+            store: self.store.clone(),
+            client: self.client.clone(),
+            fleet: Arc::clone(&self.fleet),
+            joining: Arc::clone(&self.joining),
+            clouds: Arc::new(clouds),
+            interval: self.settings.hosted_interval,
+            agent_image: self.settings.agent_image.clone(),
+            shown: hosted,
+        };
+        hosting
+            .start(controllers, stop)
+            .map_err(ServeError::MissingKind)?;
+        system_namespaces::ensure(&self.client, &kinds.namespaces)
+            .await
+            .map_err(|failure| ServeError::Prerequisites(Box::new(failure)))?;
+        let server = advertised(&self.settings, &self.pki);
+        prepare(&self.client, &self.pki, &server)
+            .await
+            .map_err(|failure| ServeError::Prerequisites(Box::new(failure)))?;
+        auth::keys::settle(&self.client, &clock::wall())
+            .await
+            .map_err(|failure| ServeError::Prerequisites(Box::new(failure)))?;
+        controllers.spawn(auth::keys::run(
+            self.client.clone(),
+            clock::wall(),
+            stop.clone(),
+        ));
+        controllers.spawn(registration::controller::run(
+            Enrolment {
+                client: self.client.clone(),
+                authority: Arc::clone(self.pki.authority()),
+                fleet: Arc::clone(&self.joining),
+                lifetimes: Lifetimes::default(),
+                clock: clock::wall(),
+            },
+            stop.clone(),
+        ));
+
+        controllers.spawn(lifecycle::run(
+            Arc::clone(&self.server),
+            leader,
+            stop.clone(),
+        ));
+        controllers.spawn(event_ttl::run(
+            self.store.clone(),
+            self.client.clone(),
+            Arc::clone(&events),
+            stop.clone(),
+        ));
+
+        let monitor = Monitor {
+            replica: Arc::clone(&self.replica),
+            store: self.store.clone(),
+            client: self.client.clone(),
+            clusters: Arc::clone(&kinds.clusters),
+            events,
+            fleet: Arc::clone(&self.fleet),
+            hearing: Arc::clone(&self.hearing),
+            stopwatch: self.stopwatch,
+            knobs: self.settings.liveness,
+            metrics: liveness,
+        };
+        controllers.spawn({
+            let stop = stop.clone();
+            async move { monitor.run(stop).await }
+        });
+
+        let prober = Prober::new(
+            Arc::clone(&self.server),
+            self.store.clone(),
+            self.client.clone(),
+            Arc::clone(&kinds.clusters),
+            Arc::clone(&self.fleet),
+            self.settings.push,
+            push,
+        );
+        controllers.spawn({
+            let stop = stop.clone();
+            async move { prober.run(stop).await }
+        });
+
+        let clusters = Clusters {
+            store: self.store.clone(),
+            client: self.client.clone(),
+            fleet: Arc::clone(&self.fleet),
+            kinds: kinds.clone(),
+            failover: self.settings.failover.rules.enabled,
+            stopwatch: self.stopwatch,
+            joining: Arc::clone(&self.joining),
+            ending: parking_lot::Mutex::default(),
+            memory: parking_lot::Mutex::default(),
+            policies: parking_lot::RwLock::default(),
+        };
+        controllers.spawn({
+            let stop = stop.clone();
+            async move { clusters.run(stop).await }
+        });
+
+        let rebalancer = Rebalancer::new(
+            self.store.clone(),
+            self.client.clone(),
+            &self.registry.table(),
+        );
+        let rebalancer = rebalancer.map_err(ServeError::MissingKind)?;
+        controllers.spawn({
+            let stop = stop.clone();
+            async move { rebalancer.run(stop).await }
+        });
+        inventory::setup::start(&self.store, &self.client, &self.registry, controllers, stop)
+            .map_err(ServeError::MissingKind)?;
+        let propagation = self.propagation(failover, placement)?;
+        *ready.propagation.lock() = Some(Arc::clone(&propagation));
+        controllers.spawn({
+            let stop = stop.clone();
+            async move { propagation.run(stop).await }
+        });
+        leads.set(1);
+        Ok(())
+    }
+
+    /// What decides on placement, or looks on and explains it.
+    fn propagation(
+        &self,
+        failover: FailoverMetrics,
+        placement: PlacementMetrics,
+    ) -> Result<Arc<Propagation>, ServeError> {
+        let propagation = Propagation::new(
+            self.store.clone(),
+            self.client.clone(),
+            Arc::clone(&self.registry),
+            Arc::clone(&self.fleet),
+            Kinds::of(&self.registry.table()).map_err(ServeError::MissingKind)?,
+            self.kind("", "Event")?,
+            Guard::new(self.settings.failover, Arc::clone(&self.fleet), failover),
+        );
+        let propagation = propagation
+            .with_defaults(self.settings.spread_defaults.clone())
+            .with_skipped_namespaces(self.settings.skipped_namespaces.clone());
+        let propagation = Arc::new(propagation.with_metrics(placement));
+        self.registry.register(propagation.explanations());
+        Ok(propagation)
+    }
+
+    fn kind(&self, group: &str, kind: &'static str) -> Result<Arc<Kind>, ServeError> {
+        self.registry
+            .table()
+            .find_kind(group, kind)
+            .cloned()
+            .ok_or(ServeError::MissingKind(kind))
+    }
+}

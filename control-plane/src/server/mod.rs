@@ -1,0 +1,460 @@
+//! Putting the parts together, and taking them down again. [`controllers`]: those of a process, and those of one that leads.
+
+pub mod audit;
+pub mod backup;
+mod controllers;
+pub mod lock;
+pub mod log;
+pub mod metrics;
+pub mod open_files;
+
+use std::{
+    io,
+    net::SocketAddr,
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use evenkeel_api::{
+    Server, VersionInfo,
+    auth::{MASTERS, Observer, UserInfo},
+    crd::Definitions,
+    kind::Registry,
+    loopback::Client,
+    status::Failure,
+};
+use evenkeel_cloud::transport::{ProxyError, TrustError};
+use evenkeel_shared::well_known;
+use evenkeel_store::{OpenError, Resource, Store, StoreOptions, engine::EngineError};
+use tokio::net::{TcpListener, TcpSocket};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use self::{
+    backup::BackupRoute,
+    controllers::{Figures, Parts},
+    lock::{DirLock, LockError},
+};
+use crate::{
+    auth,
+    auth::Access,
+    cache::fleet::Fleet,
+    cli::{Settings, storage::Storage},
+    clock,
+    clock::Stopwatch,
+    controllers::{
+        cluster_health::{heartbeats::Hearing, isolation::Isolation, relay},
+        propagation::Controller as Propagation,
+    },
+    pki,
+    pki::{Pki, PkiError, PkiOptions, shared_ca::CommonError},
+};
+
+/// Between failing readiness and closing the door.
+const LEAVE: Duration = Duration::from_millis(200);
+/// For controllers to finish what is under way.
+const FINISH: Duration = Duration::from_secs(10);
+
+/// Why the control plane did not start, or stopped.
+#[derive(Debug, thiserror::Error)]
+pub enum ServeError {
+    #[error(transparent)]
+    Lock(#[from] LockError),
+    #[error("--bind: cannot listen on {address}: {error}")]
+    Bind {
+        address: SocketAddr,
+        error: io::Error,
+    },
+    #[error("--audit-log: cannot write to {target:?}: {error}")]
+    Audit {
+        target: audit::Target,
+        error: io::Error,
+    },
+    #[error("--data-dir: {0}")]
+    Store(#[from] OpenError),
+    #[error("--store: {0}")]
+    Etcd(OpenError),
+    #[error("certificates: {0}")]
+    Pki(#[from] PkiError),
+    #[error("certificates: {0}")]
+    Common(#[from] CommonError),
+    #[error("cannot make what everything else counts on: {}", .0.message)]
+    Prerequisites(Box<Failure>),
+    #[error("--hosted-ca: {0}")]
+    HostedCa(io::Error),
+    #[error("--hosted-ca: {0}")]
+    Trust(#[from] TrustError),
+    #[error("HTTPS_PROXY: {0}")]
+    Proxy(#[from] ProxyError),
+    #[error("the kind {0} is not served")]
+    MissingKind(&'static str),
+    #[error("cannot accept connections: {0}")]
+    Accept(io::Error),
+    #[error("the store can take no write any more: {0}")]
+    Ended(EngineError),
+    #[error("the store could not be closed: {0}")]
+    Close(#[from] EngineError),
+}
+
+/// A control plane that serves.
+pub struct ControlPlane {
+    server: Arc<Server>,
+    store: Store,
+    pki: Arc<Pki>,
+    address: SocketAddr,
+    stop: CancellationToken,
+    leaving: Arc<AtomicBool>,
+    controllers: TaskTracker,
+    serving: tokio::task::JoinHandle<io::Result<()>>,
+    audit: Option<audit::Log>,
+    _lock: DirLock,
+}
+
+impl ControlPlane {
+    /// Opens everything and begins to serve.
+    pub async fn start(settings: Settings) -> Result<Self, ServeError> {
+        let stopwatch = Stopwatch::start();
+        let lock = DirLock::take(&settings.data_dir)?;
+        let bind = |error| ServeError::Bind {
+            address: settings.bind,
+            error,
+        };
+        let listener = listen(settings.bind).map_err(bind)?;
+        let address = listener.local_addr().map_err(bind)?;
+        let audit = match &settings.audit {
+            None => None,
+            Some(options) => {
+                Some(
+                    audit::Log::open(options).map_err(|error| ServeError::Audit {
+                        target: options.target.clone(),
+                        error,
+                    })?,
+                )
+            }
+        };
+        let options = StoreOptions::new(evenkeel_kinds::attributes());
+        let store = match &settings.storage {
+            Storage::Embedded => Store::open(&settings.data_dir, options).await?,
+            Storage::Etcd(etcd) => Store::open_etcd(etcd, options)
+                .await
+                .map_err(ServeError::Etcd)?,
+        };
+        if store.is_shared() && settings.authority.is_none() {
+            pki::shared_ca::settle(&store, &settings.data_dir.join("pki"), clock::now()).await?;
+        }
+        let pki = Arc::new(Pki::open(
+            &PkiOptions {
+                data_dir: settings.data_dir.clone(),
+                bind: address,
+                advertise: settings.advertise.clone(),
+                operator: settings.authority.clone(),
+            },
+            clock::now(),
+        )?);
+
+        let registry = Arc::new(Registry::new(evenkeel_kinds::kubernetes()));
+        registry.register(evenkeel_kinds::fleet());
+        let fleet = Arc::new(Fleet::default());
+        let hearing = Arc::new(Hearing::new(stopwatch));
+        let leaving = Arc::new(AtomicBool::new(false));
+        let ready = Arc::new(Ready::default());
+        let stop = CancellationToken::new();
+        let controllers = TaskTracker::new();
+        let access = Access::of_store(&store, &clock::wall(), &stop);
+        registry.register(access.reviews.iter().cloned());
+        registry.register([evenkeel_kinds::service_accounts(access.tokens.clone())]);
+        let isolation = Isolation::new(store.clone(), &settings.liveness);
+        let server = server(
+            &settings,
+            &store,
+            &registry,
+            &pki,
+            &hearing,
+            &leaving,
+            &ready,
+            &access,
+            &isolation,
+            audit.as_ref(),
+        );
+        controllers.spawn(access.follow);
+        // Kinds of definitions are there before anything looks at the objects.
+        if let Some(definitions) = Definitions::load(&server) {
+            controllers.spawn(definitions.run(stop.clone()));
+        }
+
+        let parts = Parts {
+            replica: relay::replica_name(),
+            client: Client::new(Arc::clone(&server), controller_user())
+                .as_manager(well_known::CONTROL_PLANE_MANAGER),
+            server: Arc::clone(&server),
+            store: store.clone(),
+            registry,
+            fleet,
+            hearing,
+            isolation: isolation.clone(),
+            pki: Arc::clone(&pki),
+            joining: access.fleet,
+            figures: Figures::register(
+                &mut server.metrics_registry().lock(),
+                store.clone(),
+                stopwatch,
+            ),
+            stopwatch,
+            settings,
+        };
+        parts.follow(&controllers, &stop).await?;
+        if store.is_shared() {
+            isolation.register(&mut server.metrics_registry().lock());
+            controllers.spawn(isolation.run(Arc::clone(&server), stop.clone()));
+            ready.follows.store(true, Ordering::Release);
+            let tasks = controllers.clone();
+            controllers.spawn(parts.take_turns(Arc::clone(&ready), address, tasks, stop.clone()));
+        } else {
+            parts.lead(None, &ready, &controllers, &stop).await?;
+        }
+
+        let serving = tokio::spawn(Arc::clone(&server).serve(
+            listener,
+            Some(pki.server_config()),
+            stop.clone(),
+        ));
+        Ok(Self {
+            server,
+            store,
+            pki,
+            address,
+            stop,
+            leaving,
+            controllers,
+            serving,
+            audit,
+            _lock: lock,
+        })
+    }
+
+    /// Where it listens.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Its URL, seen from this machine.
+    pub fn url(&self) -> &str {
+        self.pki.local_server()
+    }
+
+    /// The administrator's kubeconfig.
+    pub fn kubeconfig(&self) -> PathBuf {
+        self.pki.admin_kubeconfig().to_owned()
+    }
+
+    /// The API server, for tests in the same process.
+    pub fn server(&self) -> &Arc<Server> {
+        &self.server
+    }
+
+    /// Serves until `order` comes, or until it cannot go on; then takes everything down in order: readiness fails,
+    /// watches end and requests finish, controllers stop, the store is closed.
+    pub async fn run_until(mut self, order: impl Future<Output = ()>) -> Result<(), ServeError> {
+        let mut lost = None;
+        let ended = tokio::select! {
+            () = order => None,
+            ended = &mut self.serving => Some(ended),
+            why = self.store.ended() => {
+                tracing::error!(%why, "the store can take no write any more: stopping");
+                lost = Some(why);
+                None
+            }
+        };
+        self.leaving.store(true, Ordering::Release);
+        if ended.is_none() {
+            tokio::time::sleep(LEAVE).await;
+        }
+        self.stop.cancel();
+        let ended = match ended {
+            Some(ended) => ended,
+            None => (&mut self.serving).await,
+        };
+        self.controllers.close();
+        if tokio::time::timeout(FINISH, self.controllers.wait())
+            .await
+            .is_err()
+        {
+            tracing::warn!("controllers did not finish in time");
+        }
+        if let Some(mut log) = self.audit.take() {
+            let written = tokio::task::spawn_blocking(move || log.close());
+            if tokio::time::timeout(FINISH, written).await.is_err() {
+                tracing::warn!("the audit log could not be written to its end in time");
+            }
+        }
+        let closed = self.store.close().await;
+        if let Some(why) = lost {
+            return Err(ServeError::Ended(why));
+        }
+        closed?;
+        match ended {
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(error)) => Err(ServeError::Accept(error)),
+            Err(error) => Err(ServeError::Accept(io::Error::other(error))),
+        }
+    }
+}
+
+/// Listens with room for the agents of a whole fleet that come at once, as far as the system allows (`net.core.somaxconn`). Who
+/// finds no room is not told so, and tries again after seconds.
+fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = match address {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(u16::MAX.into())
+}
+
+/// What readiness asks for.
+#[derive(Default)]
+struct Ready {
+    /// Another process may lead: without controllers this one is ready too.
+    follows: AtomicBool,
+    propagation: parking_lot::Mutex<Option<Arc<Propagation>>>,
+}
+
+impl Ready {
+    fn role(&self) -> &'static str {
+        if self.propagation.lock().is_some() {
+            "leader"
+        } else {
+            "standby"
+        }
+    }
+
+    fn controllers(&self) -> Result<(), String> {
+        let propagation = self.propagation.lock();
+        match propagation.as_ref() {
+            None if self.follows.load(Ordering::Acquire) => Ok(()),
+            None => Err("controllers have not started".into()),
+            Some(propagation) if !propagation.is_synced() => {
+                Err("controllers are still reading the store".into())
+            }
+            Some(_) => Ok(()),
+        }
+    }
+}
+
+/// Who the controllers are in managedFields and to admission.
+fn controller_user() -> Arc<UserInfo> {
+    Arc::new(UserInfo {
+        name: well_known::CONTROL_PLANE_MANAGER.to_owned(),
+        groups: vec![MASTERS.to_owned()],
+        ..UserInfo::default()
+    })
+}
+
+#[expect(
+    clippy::too_many_arguments,
+    reason = "one place that ties everything together"
+)]
+fn server(
+    settings: &Settings,
+    store: &Store,
+    registry: &Arc<Registry>,
+    pki: &Arc<Pki>,
+    hearing: &Arc<Hearing>,
+    leaving: &Arc<AtomicBool>,
+    ready: &Arc<Ready>,
+    access: &Access,
+    isolation: &Isolation,
+    audit: Option<&audit::Log>,
+) -> Arc<Server> {
+    let namespaces = Resource::new("", "namespaces");
+    let (writable, certificate) = (store.clone(), Arc::clone(pki));
+    let (leaving, ready) = (Arc::clone(leaving), Arc::clone(ready));
+    let mut builder = Server::builder(store.clone(), Arc::clone(registry));
+    for authenticator in access.authenticators.iter() {
+        builder = builder.authenticator(Arc::clone(authenticator));
+    }
+    for authorizer in access.authorizers.iter() {
+        builder = builder.authorizer(Arc::clone(authorizer));
+    }
+    for admission in &access.admissions {
+        builder = builder.admission(Arc::clone(admission));
+    }
+    builder = builder
+        .admission(Arc::new(crate::admission::DeletionProtection {
+            store: store.clone(),
+            registry: Arc::clone(registry),
+        }))
+        .admission(Arc::new(crate::admission::PolicyChecks {
+            store: store.clone(),
+            registry: Arc::clone(registry),
+            skipped: settings.skipped_namespaces.clone(),
+        }));
+    if store.is_shared() {
+        let (isolation, ready) = (isolation.clone(), Arc::clone(&ready));
+        builder = builder
+            .admission(Arc::new(isolation.clone()))
+            .readiness("etcd", Arc::new(move || isolation.check()))
+            .role(Arc::new(move || ready.role()));
+    }
+    if let Some(log) = audit {
+        builder = builder.audit(log.audit());
+    }
+    let server = builder
+        .limits(settings.limits.clone())
+        .version(VersionInfo::of(env!("CARGO_PKG_VERSION")))
+        .namespaces(namespaces)
+        .openapi(evenkeel_kinds::definitions())
+        .lane_of(Arc::new(auth::lane))
+        .observer(Arc::clone(hearing) as Arc<dyn Observer>)
+        .route(backup::PATH, BackupRoute::new(store.clone()))
+        .readiness(
+            "store",
+            Arc::new(move || writable.failure().map_or(Ok(()), Err)),
+        )
+        .readiness("controllers", Arc::new(move || ready.controllers()))
+        .readiness(
+            "certificate",
+            Arc::new(move || {
+                if certificate.serving_not_after() > clock::now() {
+                    Ok(())
+                } else {
+                    Err("the serving certificate has expired".into())
+                }
+            }),
+        )
+        .readiness(
+            "staying",
+            Arc::new(move || {
+                if leaving.load(Ordering::Acquire) {
+                    Err("the server is about to stop".into())
+                } else {
+                    Ok(())
+                }
+            }),
+        )
+        .build();
+    if let Some(log) = audit {
+        log.register(&mut server.metrics_registry().lock());
+    }
+    server
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Regression: there was room for 128.
+    #[tokio::test]
+    async fn hundreds_can_connect_before_the_first_is_accepted() {
+        let allowed = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap_or_default();
+        let listener = listen(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = listener.local_addr().unwrap();
+        let connect = |_| std::net::TcpStream::connect_timeout(&address, Duration::from_secs(5));
+        let all = (0..allowed.trim().parse().unwrap_or(128).min(300)).map(connect);
+        all.collect::<io::Result<Vec<_>>>().unwrap();
+    }
+}

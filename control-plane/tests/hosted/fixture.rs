@@ -1,0 +1,226 @@
+//! A control plane's API and the controller of hosted clusters, over a store in memory, in paused time.
+
+use std::{sync::Arc, time::Duration};
+
+use evenkeel_api::{
+    Server,
+    auth::{Clock, MASTERS, UserInfo},
+    kind::{Kind, Registry},
+    loopback::Client,
+};
+use evenkeel_control_plane::controllers::{
+    hosted::{
+        controller::Controller, install::Installer, metrics::Metrics, rate_limit::Accounts,
+        state::Standings,
+    },
+    registration::FleetView,
+};
+use evenkeel_store::{Resource, Store, StoreOptions};
+use jiff::Timestamp;
+use prometheus_client::registry;
+use serde_json::{Value, json};
+use tokio::{task::JoinHandle, time::Instant};
+use tokio_util::sync::CancellationToken;
+
+use super::fake_cloud::Sky;
+
+pub const INTERVAL: Duration = Duration::from_mins(5);
+
+pub struct House {
+    pub sky: Sky,
+    pub store: Store,
+    pub client: Client,
+    server: Arc<Server>,
+    clock: Clock,
+    metrics: registry::Registry,
+    running: Option<(CancellationToken, JoinHandle<()>)>,
+}
+
+impl House {
+    pub async fn new() -> Self {
+        let store = Store::in_memory(StoreOptions::new(evenkeel_kinds::attributes()));
+        let registry = Registry::new(evenkeel_kinds::kubernetes());
+        registry.register(evenkeel_kinds::fleet());
+        let server = Server::builder(store.clone(), Arc::new(registry))
+            .namespaces(Resource::new("", "namespaces"))
+            .build();
+        let user = UserInfo {
+            name: "evenkeel-control-plane".into(),
+            groups: vec![MASTERS.into()],
+            ..UserInfo::default()
+        };
+        let client = Client::new(Arc::clone(&server), Arc::new(user));
+        let (began, wall) = (Instant::now(), "2026-01-02T03:04:05Z".parse::<Timestamp>());
+        let wall = wall.expect("a time");
+        let house = Self {
+            sky: Sky::default(),
+            store,
+            client,
+            server,
+            clock: Arc::new(move || wall + began.elapsed()),
+            metrics: registry::Registry::default(),
+            running: None,
+        };
+        for name in ["default", "clouds"] {
+            let namespace = json!({"metadata": {"name": name}});
+            house.create("", "Namespace", None, namespace).await;
+        }
+        house
+    }
+
+    pub fn kind(&self, group: &str, kind: &str) -> Arc<Kind> {
+        let table = self.server.registry().table();
+        Arc::clone(table.find_kind(group, kind).expect("a kind"))
+    }
+
+    fn hosted(&self) -> Arc<Kind> {
+        self.kind("hosted.evenkeel.io", "HostedCluster")
+    }
+
+    /// Starts the controller, as a new process would.
+    pub fn start(&mut self) {
+        let metrics = Metrics::default();
+        let standings = Arc::new(Standings::default());
+        self.metrics = registry::Registry::default();
+        metrics.register(
+            &mut self.metrics,
+            Arc::clone(&standings),
+            Arc::clone(&self.clock),
+        );
+        let (joining, _) = FleetView::of_store(&self.store, CancellationToken::new());
+        let controller = Controller {
+            store: self.store.clone(),
+            client: self.client.clone(),
+            kind: self.hosted(),
+            events: self.kind("", "Event"),
+            secrets: self.kind("", "Secret"),
+            clouds: Arc::new(self.sky.clone()),
+            clock: Arc::clone(&self.clock),
+            interval: INTERVAL,
+            metrics,
+            standings,
+            accounts: Accounts::default(),
+            installer: Installer {
+                store: self.store.clone(),
+                client: self.client.clone(),
+                hosted: self.hosted(),
+                clusters: self.kind("cluster.karmada.io", "Cluster"),
+                secrets: self.kind("", "Secret"),
+                config_maps: self.kind("", "ConfigMap"),
+                joining,
+                image: "registry.example.com/evenkeel-agent:1".to_owned(),
+            },
+        };
+        let stop = CancellationToken::new();
+        let ended = stop.clone();
+        let task = tokio::spawn(async move { controller.run(ended).await });
+        self.running = Some((stop, task));
+    }
+
+    /// The process is gone at once, wherever it is.
+    pub async fn kill(&mut self) {
+        if let Some((_, task)) = self.running.take() {
+            task.abort();
+            assert!(task.await.is_err_and(|error| error.is_cancelled()));
+        }
+    }
+
+    pub async fn create(&self, group: &str, kind: &str, namespace: Option<&str>, object: Value) {
+        let created = self
+            .client
+            .create(&self.kind(group, kind), namespace, object)
+            .await;
+        created.unwrap_or_else(|failure| panic!("{}", failure.message));
+    }
+
+    /// A HostedCluster in EKS, with these fields in its config.
+    pub async fn eks(&self, name: &str, config: &Value) {
+        let mut whole = json!({"displayName": name, "region": "eu-west-1", "imported": false});
+        for (field, value) in config.as_object().expect("fields") {
+            whole[field] = value.clone();
+        }
+        let object = json!({"metadata": {"name": name}, "spec": {"eksConfig": whole}});
+        self.create("hosted.evenkeel.io", "HostedCluster", None, object)
+            .await;
+    }
+
+    pub async fn secret(&self, name: &str, key: &str) {
+        use base64::{Engine as _, prelude::BASE64_STANDARD};
+        let object =
+            json!({"metadata": {"name": name}, "data": {"key": BASE64_STANDARD.encode(key)}});
+        let kind = self.kind("", "Secret");
+        let (client, namespace) = (&self.client, Some("clouds"));
+        let patched = client
+            .patch_merge(&kind, namespace, name, None, &object, "test")
+            .await;
+        if patched.is_err() {
+            self.create("", "Secret", namespace, object).await;
+        }
+    }
+
+    pub async fn get(&self, name: &str) -> Option<Value> {
+        self.client.get(&self.hosted(), None, name).await.ok()
+    }
+
+    pub async fn patch(&self, name: &str, patch: &Value) {
+        let kind = self.hosted();
+        let patched = self
+            .client
+            .patch_merge(&kind, None, name, None, patch, "test");
+        let patched = patched.await;
+        patched.unwrap_or_else(|failure| panic!("{}", failure.message));
+    }
+
+    pub async fn delete(&self, name: &str) {
+        let any = evenkeel_api::loopback::Preconditions::default();
+        let deleted = self.client.delete(&self.hosted(), None, name, &any).await;
+        deleted.unwrap_or_else(|failure| panic!("{}", failure.message));
+    }
+
+    /// Waits, in paused time, until the object is so; no longer than that.
+    pub async fn until(&self, name: &str, within: Duration, is: impl Fn(&Value) -> bool) -> Value {
+        let deadline = Instant::now() + within;
+        loop {
+            let object = self.get(name).await.unwrap_or_default();
+            if is(&object) {
+                return object;
+            }
+            assert!(Instant::now() < deadline, "{name} is not so: {object:#}");
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    }
+
+    pub async fn events(&self) -> Vec<(String, String)> {
+        let events = self.client.list(&self.kind("", "Event"), None, "").await;
+        let events = events.unwrap_or_else(|failure| panic!("{}", failure.message));
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let told = events
+            .iter()
+            .map(|event| (text(&event["reason"]), text(&event["message"])));
+        told.collect()
+    }
+
+    /// All metrics, as they are scraped.
+    pub fn metrics(&self) -> String {
+        let mut text = String::new();
+        prometheus_client::encoding::text::encode(&mut text, &self.metrics).expect("text");
+        text
+    }
+
+    /// The value of a metric's line.
+    pub fn metric(&self, line: &str) -> Option<f64> {
+        let text = self.metrics();
+        let mut lines = text.lines();
+        lines.find_map(|found| found.strip_prefix(line)?.trim().parse().ok())
+    }
+}
+
+/// The status of a condition.
+pub fn condition<'a>(object: &'a Value, type_: &str) -> &'a str {
+    let conditions = object["status"]["conditions"].as_array();
+    let mut conditions = conditions.into_iter().flatten();
+    let condition = conditions.find(|condition| condition["type"] == type_);
+    condition.map_or("", |condition| {
+        condition["status"].as_str().unwrap_or_default()
+    })
+}

@@ -1,0 +1,226 @@
+//! From JSON text to a value, in one pass that also sees repeated keys and can leave parts as the text that they are.
+
+use std::fmt;
+
+use serde::{
+    Deserialize, Deserializer,
+    de::{DeserializeSeed, Error as _, MapAccess, SeqAccess, Visitor},
+};
+use serde_json::{Map, Value, map::Entry, value::RawValue};
+
+/// The names of the fields that lead to a part of an object, with [`EACH`] for the elements of a list.
+pub type Path = &'static [&'static str];
+
+/// In a [`Path`]: every element of a list.
+pub const EACH: &str = "*";
+
+/// A key that no object may have. serde_json's own reader takes the string behind it for more JSON, with a new limit of
+/// depth each time.
+pub const RESERVED: &str = "$serde_json::private::RawValue";
+
+/// A value that a client wrote, in JSON or YAML: it is read without [`RESERVED`].
+#[derive(Default)]
+pub struct Untrusted(pub Value);
+
+impl<'de> Deserialize<'de> for Untrusted {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
+        read_from(input, &[], false).map(|parsed| Self(parsed.value))
+    }
+}
+
+/// Reads JSON as [`Untrusted`].
+pub fn untrusted(text: impl AsRef<[u8]>) -> serde_json::Result<Value> {
+    parse(text.as_ref(), &[]).map(|parsed| parsed.value)
+}
+
+/// What is left of paths after one step.
+pub fn below(paths: &[Path], step: &str) -> Vec<Path> {
+    let rest = |path: &Path| {
+        path.split_first()
+            .and_then(|(first, rest)| (*first == step).then_some(rest))
+    };
+    paths.iter().filter_map(rest).collect()
+}
+
+/// Whether one of the paths ends here.
+pub fn ends(paths: &[Path]) -> bool {
+    paths.iter().any(|path| path.is_empty())
+}
+
+/// What was read.
+pub struct Parsed {
+    /// The parsed document.
+    pub value: Value,
+    /// Some object had a key more than once.
+    pub repeats: bool,
+}
+
+/// Reads a text; of a repeated key the last value counts. What is at a path in `verbatim` becomes a string with its text.
+pub fn parse(text: &[u8], verbatim: &[Path]) -> serde_json::Result<Parsed> {
+    read(text, verbatim, false)
+}
+
+/// Reads a text as a typed object does: what a field has that occurs again is added to what it had.
+pub fn merged(text: &[u8]) -> Option<Value> {
+    read(text, &[], true).ok().map(|parsed| parsed.value)
+}
+
+fn read(text: &[u8], verbatim: &[Path], merges: bool) -> serde_json::Result<Parsed> {
+    // That it is UTF-8 is seen faster for all of it than string by string.
+    let text = std::str::from_utf8(text).map_err(serde_json::Error::custom)?;
+    let mut input = serde_json::Deserializer::from_str(text);
+    let parsed = read_from(&mut input, verbatim, merges)?;
+    input.end()?;
+    Ok(parsed)
+}
+
+fn read_from<'de, D: Deserializer<'de>>(
+    input: D,
+    verbatim: &[Path],
+    merges: bool,
+) -> Result<Parsed, D::Error> {
+    let (mut value, mut repeats) = (Value::Null, false);
+    let whole = Onto {
+        value: &mut value,
+        repeats: &mut repeats,
+        verbatim,
+        merges,
+    };
+    whole.deserialize(input)?;
+    Ok(Parsed { value, repeats })
+}
+
+/// Reads a value into its place.
+struct Onto<'a> {
+    value: &'a mut Value,
+    repeats: &'a mut bool,
+    verbatim: &'a [Path],
+    merges: bool,
+}
+
+impl Onto<'_> {
+    fn at<'b>(&'b mut self, value: &'b mut Value, verbatim: &'b [Path]) -> Onto<'b> {
+        Onto {
+            value,
+            repeats: self.repeats,
+            verbatim,
+            merges: self.merges,
+        }
+    }
+
+    #[expect(clippy::unnecessary_wraps, reason = "it is what every visit ends with")]
+    fn put<E>(self, value: impl Into<Value>) -> Result<(), E> {
+        *self.value = value.into();
+        Ok(())
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for Onto<'_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, input: D) -> Result<(), D::Error> {
+        if ends(self.verbatim) {
+            return self.put(<&RawValue>::deserialize(input)?.get());
+        }
+        input.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Onto<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("JSON")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<(), A::Error> {
+        let mut fields = match self.value {
+            Value::Object(fields) if self.merges => std::mem::take(fields),
+            _ => Map::new(),
+        };
+        while let Some(key) = map.next_key::<String>()? {
+            if key == RESERVED {
+                return Err(A::Error::custom(format!("no field may be called {key}")));
+            }
+            let verbatim = below(self.verbatim, &key);
+            let entry = fields.entry(key);
+            *self.repeats |= matches!(entry, Entry::Occupied(_));
+            map.next_value_seed(self.at(entry.or_insert(Value::Null), &verbatim))?;
+        }
+        self.put(fields)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut seq: A) -> Result<(), A::Error> {
+        let verbatim = below(self.verbatim, EACH);
+        let (mut items, mut item) = (Vec::new(), Value::Null);
+        while seq
+            .next_element_seed(self.at(&mut item, &verbatim))?
+            .is_some()
+        {
+            items.push(item.take());
+        }
+        self.put(Value::Array(items))
+    }
+
+    fn visit_bool<E>(self, value: bool) -> Result<(), E> {
+        self.put(value)
+    }
+
+    fn visit_i64<E>(self, value: i64) -> Result<(), E> {
+        self.put(value)
+    }
+
+    fn visit_u64<E>(self, value: u64) -> Result<(), E> {
+        self.put(value)
+    }
+
+    fn visit_f64<E>(self, value: f64) -> Result<(), E> {
+        self.put(value)
+    }
+
+    fn visit_str<E>(self, value: &str) -> Result<(), E> {
+        self.put(value)
+    }
+
+    fn visit_none<E>(self) -> Result<(), E> {
+        self.put(Value::Null)
+    }
+
+    fn visit_unit<E>(self) -> Result<(), E> {
+        self.put(Value::Null)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_field_that_occurs_again_is_replaced_or_added_to() {
+        let text = br#"{"data":{"a":"1","b":"2"},"data":{"a":"3"},"l":[1],"l":[2]}"#;
+        let added = json!({"data": {"a": "3", "b": "2"}, "l": [2]});
+        assert_eq!(merged(text), Some(added));
+        assert_eq!(merged(b"{"), None);
+        let parsed = parse(text, &[]).unwrap();
+        assert_eq!(parsed.value, json!({"data": {"a": "3"}, "l": [2]}));
+        assert!(parsed.repeats);
+    }
+
+    #[test]
+    fn only_what_is_at_a_path_stays_text() {
+        let text = br#"{"a":[{"b":{"c": 1},"c":1.5},{"b":"x"}],"b":[null]}"#;
+        let parsed = parse(text, &[&["a", EACH, "b"], &["b", "c"]]).unwrap();
+        let want = json!({"a": [{"b": "{\"c\": 1}", "c": 1.5}, {"b": "\"x\""}], "b": [null]});
+        assert_eq!(parsed.value, want);
+        assert!(!parsed.repeats);
+    }
+
+    #[test]
+    fn a_string_is_never_taken_for_more_json() {
+        let text = json!({"a": {RESERVED: "[]"}}).to_string();
+        assert!(untrusted(&text).is_err());
+        assert!(serde_json::from_str::<Untrusted>(&text).is_err());
+    }
+}

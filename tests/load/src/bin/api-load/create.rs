@@ -1,0 +1,49 @@
+//! Durable writes: how many a second, how late, and how many share an fsync.
+
+use evenkeel_tests::{
+    fleet::metrics,
+    harness::ControlPlane,
+    targets::{Failed, Missed},
+};
+use http::Method;
+use serde_json::json;
+
+use crate::crowd::{self, Request};
+
+pub const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+
+#[derive(clap::Args)]
+pub struct Flags {
+    #[command(flatten)]
+    crowd: crowd::Flags,
+    /// Bytes of data in each object.
+    #[arg(long, default_value_t = 512)]
+    size: usize,
+}
+
+/// The create of a ConfigMap with so many bytes of data.
+pub fn request(name: &str, size: usize) -> Request {
+    let map = json!({"metadata": {"name": name}, "data": {"x": "x".repeat(size)}});
+    Request {
+        method: Method::POST,
+        path: MAPS.into(),
+        content_type: "application/json",
+        body: map.to_string().into(),
+    }
+}
+
+pub async fn run(control_plane: &mut ControlPlane, flags: &Flags) -> Result<Missed, Failed> {
+    let (clients, size) = (flags.crowd.clients, flags.size);
+    let before = control_plane.metric(metrics::FSYNCS).await;
+    let next = move |client, number| Some(request(&format!("w{client}-{number}"), size));
+    let outcome = crowd::run(control_plane, flags.crowd, next).await?;
+    let fsyncs = control_plane.metric(metrics::FSYNCS).await - before;
+    let per_fsync = outcome.latencies.count as f64 / fsyncs.max(1.0);
+    println!("creates by {clients} clients: {outcome}");
+    println!("  {fsyncs:.0} fsyncs, {per_fsync:.1} creates for each");
+    // Group commit shows where several writers wait at once.
+    let is_alone = clients.get() >= 8 && per_fsync <= 2.0;
+    Ok(Missed::from_iter(
+        is_alone.then(|| "creates do not share their fsyncs".into()),
+    ))
+}

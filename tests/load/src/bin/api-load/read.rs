@@ -1,0 +1,57 @@
+//! Gets and lists, which are answered from memory.
+
+use std::{num::NonZeroUsize, time::Duration};
+
+use evenkeel_tests::{
+    harness::ControlPlane,
+    targets::{Failed, Missed},
+};
+
+use crate::{
+    create::{self, MAPS},
+    crowd::{self, Request},
+};
+
+#[derive(clap::Args)]
+pub struct Flags {
+    #[command(flatten)]
+    crowd: crowd::Flags,
+    /// Clients that list at a time.
+    #[arg(long, default_value = "2")]
+    listers: NonZeroUsize,
+    /// How many objects there are.
+    #[arg(long, default_value = "10000")]
+    objects: NonZeroUsize,
+    /// Bytes of data in each.
+    #[arg(long, default_value_t = 1000)]
+    size: usize,
+}
+
+pub async fn run(control_plane: &mut ControlPlane, flags: &Flags) -> Result<Missed, Failed> {
+    let (clients, objects, size) = (flags.crowd.clients.get(), flags.objects.get(), flags.size);
+    let filling = crowd::Flags {
+        duration: Duration::MAX,
+        ..flags.crowd
+    };
+    crowd::run(control_plane, filling, move |client, number| {
+        let index = number * clients + client;
+        (index < objects).then(|| create::request(&format!("m{index}"), size))
+    })
+    .await?;
+
+    let get = move |_, _| {
+        let index = rand::random_range(0..objects);
+        Some(Request::get(format!("{MAPS}/m{index}")))
+    };
+    let gets = crowd::run(control_plane, flags.crowd, get).await?;
+    println!("gets among {objects} objects by {clients} clients: {gets}");
+
+    let listers = crowd::Flags {
+        clients: flags.listers,
+        ..flags.crowd
+    };
+    let list = |_, _| Some(Request::get(MAPS.into()));
+    let lists = crowd::run(control_plane, listers, list).await?;
+    println!("lists of all by {} clients: {lists}", flags.listers);
+    Ok(Missed::new())
+}

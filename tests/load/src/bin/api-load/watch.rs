@@ -1,0 +1,283 @@
+//! Delivery of events: how late many watchers of one kind hear of many writes, and what a watcher costs.
+
+use std::{
+    iter::once,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use evenkeel_tests::{
+    fleet::gauge::Gauge,
+    harness::{ControlPlane, eventually},
+    targets::{Failed, Missed, hold},
+    wire::Connection,
+};
+use http::{Method, StatusCode};
+use http_body_util::BodyExt as _;
+use memchr::{memchr, memmem::Finder, memrchr};
+use serde_json::json;
+use tokio::{task::JoinSet, time::Instant};
+
+#[derive(clap::Args)]
+pub struct Flags {
+    /// Watchers.
+    #[arg(long, default_value_t = 1000)]
+    watchers: usize,
+    /// Watches on one connection.
+    #[arg(long, default_value_t = 100)]
+    per_connection: usize,
+    /// Namespaces among which watchers and writes are divided. With one, every watcher hears of every write.
+    #[arg(long, default_value_t = 1000)]
+    namespaces: usize,
+    /// Writes a second.
+    #[arg(long, default_value_t = 1000)]
+    rate: u32,
+    /// Writers at a time.
+    #[arg(long, default_value_t = 64)]
+    writers: u32,
+    /// How long.
+    #[arg(long, default_value = "20s", value_parser = humantime::parse_duration)]
+    duration: Duration,
+    /// Bytes of data in each object.
+    #[arg(long, default_value_t = 512)]
+    size: usize,
+    /// The bar for the 99th percentile of deliveries, from the sending of a write to the event at a watcher.
+    #[arg(long, default_value = "50ms", value_parser = humantime::parse_duration)]
+    bar: Duration,
+}
+
+impl Flags {
+    /// In each namespace.
+    fn objects(&self) -> usize {
+        (self.writers as usize).div_ceil(self.namespaces)
+    }
+}
+
+/// The latencies that are told apart: steps of 100 µs up to ten seconds, and everything above.
+const STEP: Duration = Duration::from_micros(100);
+const STEPS: usize = 100_000;
+/// In front of the microsecond at which a write was sent.
+const SENT: &[u8] = br#""sent":""#;
+/// For what is set up before the time that counts, and what comes behind it.
+const PATIENCE: Duration = Duration::from_mins(2);
+
+/// What all watchers heard.
+struct Heard {
+    origin: Instant,
+    sent: Finder<'static>,
+    steps: Vec<AtomicU64>,
+    count: AtomicU64,
+}
+
+impl Heard {
+    fn new() -> Self {
+        Self {
+            origin: Instant::now(),
+            sent: Finder::new(SENT),
+            steps: (0..=STEPS).map(|_| AtomicU64::new(0)).collect(),
+            count: AtomicU64::new(0),
+        }
+    }
+
+    /// Notes the events of a piece of a watch. `rest`: what of an earlier piece is not looked at yet.
+    fn note(&self, rest: &mut Vec<u8>, piece: &[u8]) {
+        let (Some(first), Some(last)) = (memchr(b'\n', piece), memrchr(b'\n', piece)) else {
+            rest.extend_from_slice(piece);
+            return;
+        };
+        rest.extend_from_slice(&piece[..first]);
+        let (now, mut count) = (self.origin.elapsed(), 0);
+        for lines in [&rest[..], &piece[first..last]] {
+            for place in self.sent.find_iter(lines) {
+                let digits = lines[place + SENT.len()..]
+                    .iter()
+                    .take_while(|byte| byte.is_ascii_digit());
+                let sent = digits.fold(0, |number, digit| number * 10 + u64::from(digit - b'0'));
+                let late = now.saturating_sub(Duration::from_micros(sent));
+                let step = (late.as_nanos() / STEP.as_nanos()) as usize;
+                self.steps[step.min(STEPS)].fetch_add(1, Ordering::Relaxed);
+                count += 1;
+            }
+        }
+        self.count.fetch_add(count, Ordering::Relaxed);
+        rest.clear();
+        rest.extend_from_slice(&piece[last..]);
+    }
+
+    fn percentile(&self, share: f64) -> Duration {
+        let total = self.count.load(Ordering::Relaxed) as f64;
+        let mut seen = 0;
+        for (step, count) in self.steps.iter().enumerate() {
+            seen += count.load(Ordering::Relaxed);
+            if seen as f64 >= total * share {
+                return STEP * u32::try_from(step + 1).unwrap_or(u32::MAX);
+            }
+        }
+        Duration::MAX
+    }
+}
+
+fn maps(namespace: usize) -> String {
+    format!("/api/v1/namespaces/w{namespace}/configmaps")
+}
+
+pub async fn run(control_plane: &mut ControlPlane, flags: &Flags) -> Result<Missed, Failed> {
+    prepare(control_plane, flags).await?;
+    let heard = Arc::new(Heard::new());
+    let before = control_plane.process().resident();
+    let mut watches = JoinSet::new();
+    let mut connections = Vec::new();
+    for watcher in 0..flags.watchers {
+        if watcher % flags.per_connection == 0 {
+            connections.push(control_plane.admin_endpoint().connect_wide().await?);
+        }
+        if let Some(connection) = connections.last_mut() {
+            let path = format!(
+                "{}?watch=true&resourceVersion=0",
+                maps(watcher % flags.namespaces)
+            );
+            watches.spawn(watch(connection, &path, Arc::clone(&heard)).await?);
+        }
+    }
+    let open = flags.watchers as f64;
+    eventually("all watches are open", PATIENCE, async || {
+        let count = control_plane.metric("evenkeel_api_watches").await;
+        (count >= open)
+            .then_some(())
+            .ok_or_else(|| count.to_string())
+    })
+    .await;
+    let held = control_plane.process().resident().saturating_sub(before);
+
+    let gauge = Gauge::start(control_plane.process().pid());
+    let begun = Instant::now();
+    let written = write(control_plane, flags, &heard).await?;
+    let seconds = begun.elapsed().as_secs_f64();
+    let cost = gauge.read();
+    let expected = expected(flags, written);
+    eventually(
+        "every watcher has heard of every write",
+        PATIENCE,
+        async || {
+            let count = heard.count.load(Ordering::Relaxed);
+            (count >= expected)
+                .then_some(())
+                .ok_or_else(|| format!("{count} of {expected} events"))
+        },
+    )
+    .await;
+    let late = heard.percentile(0.99);
+    println!(
+        "{} watchers in {} namespaces, {:.0} writes/s for {seconds:.0} s: {:.0} events/s, delivered within {:?} (half of them), {late:?} (99%)",
+        flags.watchers,
+        flags.namespaces,
+        written as f64 / seconds,
+        expected as f64 / seconds,
+        heard.percentile(0.5),
+    );
+    println!(
+        "  control plane: {:.1} kB for each idle watcher, {:.0} MB resident, {:.2} cores",
+        held as f64 / 1024.0 / open,
+        cost.resident_megabytes,
+        cost.cores
+    );
+    let [late, bar] = [late, flags.bar].map(|time| time.as_secs_f64() * 1e3);
+    let mut missed = Missed::new();
+    hold(&mut missed, "p99 of deliveries", late, bar);
+    if (written as f64) < 0.99 * f64::from(flags.rate) * flags.duration.as_secs_f64() {
+        missed.push(format!("fewer than {} writes/s were made", flags.rate));
+    }
+    Ok(missed)
+}
+
+/// Makes namespaces, and objects in each: all in all one for each writer at least, so that they are not in each other's way.
+async fn prepare(control_plane: &ControlPlane, flags: &Flags) -> Result<(), Failed> {
+    let mut connection = control_plane.admin_endpoint().connect().await?;
+    for namespace in 0..flags.namespaces {
+        let name = json!({"metadata": {"name": format!("w{namespace}")}});
+        let objects = (0..flags.objects()).map(|index| {
+            let data = json!({"x": "x".repeat(flags.size)});
+            let object = json!({"metadata": {"name": format!("m{index}")}, "data": data});
+            (maps(namespace), object)
+        });
+        for (path, body) in once(("/api/v1/namespaces".to_owned(), name)).chain(objects) {
+            let answer = connection.post(&path, &body).await?;
+            if answer.code != StatusCode::CREATED {
+                return Err(format!("{path}: {}", answer.text()).into());
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Opens a watch; what comes back reads it to its end.
+async fn watch(
+    connection: &mut Connection,
+    path: &str,
+    heard: Arc<Heard>,
+) -> Result<impl Future<Output = ()> + use<>, Failed> {
+    let response = connection
+        .open(Method::GET, path, "", bytes::Bytes::new())
+        .await?;
+    if response.status() != StatusCode::OK {
+        return Err(format!("{path}: {}", response.status()).into());
+    }
+    let mut body = response.into_body();
+    Ok(async move {
+        let mut rest = Vec::new();
+        while let Some(Ok(frame)) = body.frame().await {
+            if let Ok(piece) = frame.into_data() {
+                heard.note(&mut rest, &piece);
+            }
+        }
+    })
+}
+
+/// Writes at the wanted rate; how many writes there were.
+async fn write(control_plane: &ControlPlane, flags: &Flags, heard: &Heard) -> Result<u64, Failed> {
+    let end = Instant::now() + flags.duration;
+    let pause = Duration::from_secs(1) * flags.writers / flags.rate;
+    let next = Arc::new(AtomicU64::new(0));
+    let mut writers = JoinSet::new();
+    for writer in 0..flags.writers {
+        let mut connection = control_plane.admin_endpoint().connect().await?;
+        let (next, namespaces, origin) = (Arc::clone(&next), flags.namespaces as u64, heard.origin);
+        let object = writer as usize % flags.objects();
+        let first = Instant::now() + pause * writer / flags.writers;
+        writers.spawn(async move {
+            let mut ticks = tokio::time::interval_at(first, pause);
+            while Instant::now() < end {
+                ticks.tick().await;
+                let number = next.fetch_add(1, Ordering::Relaxed);
+                let path = format!("{}/m{object}", maps(usize::try_from(number % namespaces)?));
+                let sent = origin.elapsed().as_micros().to_string();
+                let patch = json!({"data": {"sent": sent}});
+                let answer = connection.patch(&path, &patch).await?;
+                if answer.code != StatusCode::OK {
+                    return Err(format!("{path}: {}", answer.text()).into());
+                }
+            }
+            Ok::<_, Failed>(())
+        });
+    }
+    while let Some(done) = writers.join_next().await {
+        done??;
+    }
+    Ok(next.load(Ordering::Relaxed))
+}
+
+/// How many events there are of so many writes, which go to the namespaces in turn, as the watchers do.
+fn expected(flags: &Flags, written: u64) -> u64 {
+    (0..flags.namespaces)
+        .map(|namespace| {
+            let share = |all: u64| {
+                let (all, parts, place) = (all, flags.namespaces as u64, namespace as u64);
+                all / parts + u64::from(place < all % parts)
+            };
+            share(written) * share(flags.watchers as u64)
+        })
+        .sum()
+}

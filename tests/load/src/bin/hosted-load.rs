@@ -1,0 +1,271 @@
+//! Thousands of hosted clusters: what they cost, how evenly their clouds are asked, and who waits when one cloud is ill.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    process::ExitCode,
+    sync::Arc,
+    time::Duration,
+};
+
+use clap::Parser;
+use evenkeel_shared::hosted::Provider;
+use evenkeel_tests::{
+    clock::now,
+    cloud::{Cloud, Fault, Kind, Logged, Settings, variables},
+    fleet::gauge::Gauge,
+    harness::{ControlPlane, Timings},
+};
+use jiff::Timestamp;
+use serde_json::{Value, json};
+use tokio::{net::TcpListener, time::Instant};
+use tokio_util::sync::CancellationToken;
+
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
+/// Imports clusters of AKS, EKS and GKE from a simulated cloud into a control plane, which it starts itself. After two
+/// intervals of settling it counts one; then EKS hangs, and then throttles. Exits with 1 when a bar is missed.
+#[derive(Parser)]
+#[command(version, about)]
+struct Flags {
+    /// How many clusters, a third of them in each cloud.
+    #[arg(long, default_value_t = 2000)]
+    clusters: usize,
+    /// Between two readings of one cluster.
+    #[arg(long, default_value = "5m", value_parser = humantime::parse_duration)]
+    interval: Duration,
+    /// How long EKS hangs, and how long it throttles.
+    #[arg(long, default_value = "10m", value_parser = humantime::parse_duration)]
+    trouble: Duration,
+}
+
+const REGIONS: [&str; 3] = ["eu-west-1", "us-east-2", "ap-south-1"];
+const HOSTED: &str = "/apis/hosted.evenkeel.io/v1alpha1/hostedclusters";
+
+fn config(provider: Provider, name: &str, region: &str) -> Value {
+    match provider {
+        Provider::Aks => json!({
+            "clusterName": name, "resourceGroup": region, "resourceLocation": region, "imported": false,
+            "tags": {"a": "b"}, "nodePools": [{"name": "blue", "mode": "System", "count": 1}],
+        }),
+        Provider::Eks => json!({
+            "displayName": name, "region": region, "imported": false, "tags": {"a": "b"},
+            "subnets": ["subnet-0a", "subnet-0b"], "serviceRole": "arn:aws:iam::111122223333:role/eks",
+        }),
+        Provider::Gke => json!({
+            "clusterName": name, "projectID": "p", "region": region, "imported": false,
+            "labels": {"a": "b"}, "nodePools": [{"name": "blue", "initialNodeCount": 1}],
+        }),
+    }
+}
+
+/// What of a config names the cluster, and one field that is managed.
+fn imported(provider: Provider, mut config: Value) -> Value {
+    let kept = [
+        "clusterName",
+        "displayName",
+        "region",
+        "resourceGroup",
+        "resourceLocation",
+        "projectID",
+        "tags",
+        "labels",
+    ];
+    if let Some(fields) = config.as_object_mut() {
+        fields.retain(|name, _| kept.contains(&name.as_str()));
+        fields.insert("imported".into(), true.into());
+    }
+    json!({provider.config_field(): config})
+}
+
+/// The cluster that a request reads, when it is the one that each reading begins with.
+fn read(request: &Logged) -> Option<(Provider, &str)> {
+    if request.method != "GET" {
+        return None;
+    }
+    let path = request.path.split('?').next()?;
+    let (above, name) = path.rsplit_once('/')?;
+    let provider = match above {
+        "/clusters" => Provider::Eks,
+        above if above.ends_with("/managedClusters") => Provider::Aks,
+        above if above.ends_with("/clusters") => Provider::Gke,
+        _ => return None,
+    };
+    Some((provider, name))
+}
+
+/// What was asked over some time.
+#[derive(Default)]
+struct Watch {
+    requests: usize,
+    seconds: BTreeMap<i64, usize>,
+    last: HashMap<(Provider, String), Timestamp>,
+    /// The longest time between two readings of one cluster.
+    gaps: BTreeMap<Provider, Duration>,
+}
+
+impl Watch {
+    /// Begins with the readings that an earlier one saw last.
+    fn after(before: &Self) -> Self {
+        Self {
+            last: before.last.clone(),
+            ..Self::default()
+        }
+    }
+
+    async fn watch(&mut self, cloud: &Cloud, lasts: Duration) {
+        let end = Instant::now() + lasts;
+        while Instant::now() < end {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            for request in cloud.take_log() {
+                self.requests += 1;
+                let Some((provider, name)) = read(&request) else {
+                    continue;
+                };
+                *self.seconds.entry(request.at.as_second()).or_default() += 1;
+                let key = (provider, name.to_owned());
+                if let Some(before) = self.last.insert(key, request.at) {
+                    let gap = request.at.duration_since(before);
+                    let longest = self.gaps.entry(provider).or_default();
+                    *longest = (*longest).max(gap.try_into().unwrap_or_default());
+                }
+            }
+        }
+    }
+
+    fn gaps(&self) -> String {
+        let gaps = self.gaps.iter();
+        let gaps =
+            gaps.map(|(provider, gap)| format!("{} {:.0} s", provider.name(), gap.as_secs_f64()));
+        gaps.collect::<Vec<_>>().join(", ")
+    }
+}
+
+async fn fill(
+    cloud: &Cloud,
+    control_plane: &ControlPlane,
+    count: usize,
+) -> Result<(), Box<dyn std::error::Error>> {
+    let mut connection = control_plane.admin_endpoint().connect().await?;
+    for i in 0..count {
+        let provider = Provider::ALL[i % 3];
+        let name = format!("{}-{i}", provider.name().to_lowercase());
+        let config = config(provider, &name, REGIONS[i / 3 % 3]);
+        cloud.found(provider, &config)?;
+        let object = json!({
+            "apiVersion": "hosted.evenkeel.io/v1alpha1", "kind": "HostedCluster", "metadata": {"name": name},
+            "spec": imported(provider, config),
+        });
+        let answer = connection.post(HOSTED, &object).await?;
+        if !answer.code.is_success() {
+            return Err(answer.text().into());
+        }
+    }
+    Ok(())
+}
+
+#[tokio::main]
+async fn main() -> ExitCode {
+    match run(Flags::parse()).await {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(error) => {
+            eprintln!("hosted-load: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+async fn run(flags: Flags) -> Result<bool, Box<dyn std::error::Error>> {
+    let cloud = Cloud::new(Settings {
+        cluster: Duration::ZERO,
+        group: Duration::ZERO,
+        page: 100,
+        keys: BTreeMap::from([("AKIATESTCLOUD".into(), "secret".into())]),
+        applications: BTreeMap::new(),
+        clock: Arc::new(now),
+    });
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let mut variables = variables(listener.local_addr()?);
+    // The identity of the surroundings, in each of the three.
+    for (name, value) in [
+        ("AWS_ACCESS_KEY_ID", "AKIATESTCLOUD"),
+        ("AWS_SECRET_ACCESS_KEY", "secret"),
+        ("AZURE_SUBSCRIPTION_ID", "s"),
+        ("AZURE_POD_IDENTITY_AUTHORITY_HOST", &variables[0].1.clone()),
+    ] {
+        variables.push((name.to_owned(), value.to_owned()));
+    }
+    let stop = CancellationToken::new();
+    let served = tokio::spawn(cloud.clone().serve(listener, stop.clone()));
+    let interval = humantime::format_duration(flags.interval);
+    let flag = format!("--hosted-refresh-interval={interval}");
+    let mut control_plane = ControlPlane::start_in(variables, Timings::DEFAULT, &[&flag]).await;
+    fill(&cloud, &control_plane, flags.clusters).await?;
+    let mut settled = Watch::default();
+    settled.watch(&cloud, 2 * flags.interval).await;
+    println!(
+        "{} clusters read every {interval}, after two of them:",
+        flags.clusters
+    );
+
+    let gauge = Gauge::start(control_plane.process().pid());
+    let mut quiet = Watch::after(&settled);
+    quiet.watch(&cloud, flags.interval).await;
+    let cost = gauge.read();
+    let readings = quiet.seconds.values().sum::<usize>();
+    let mean = readings as f64 / flags.interval.as_secs_f64();
+    let most = quiet.seconds.values().max().copied().unwrap_or_default();
+    println!(
+        "  {readings} readings with {} requests, {mean:.1} a second, at most {most}",
+        quiet.requests
+    );
+    println!(
+        "  control plane: {:.0} MB resident, {:.3} cores",
+        cost.resident_megabytes, cost.cores
+    );
+    println!(
+        "  longest time between two readings of a cluster: {}",
+        quiet.gaps()
+    );
+
+    let others = [Provider::Aks, Provider::Gke];
+    let longest = |watch: &Watch| {
+        others
+            .iter()
+            .filter_map(|provider| watch.gaps.get(provider))
+            .max()
+            .copied()
+    };
+    let mut good =
+        most as f64 <= 2.0 * mean && readings.abs_diff(flags.clusters) * 50 <= flags.clusters;
+    let mut before = quiet;
+    for (name, kind) in [("hangs", Kind::Late), ("throttles", Kind::Refused)] {
+        cloud.fault(Fault {
+            kind,
+            method: String::new(),
+            path: "/clusters/eks-".into(),
+            times: u32::MAX,
+            status: 429,
+            code: "ThrottlingException".into(),
+            message: "Rate exceeded".into(),
+            seconds: (kind == Kind::Late).then_some(3_600),
+        });
+        let mut ill = Watch::after(&before);
+        ill.watch(&cloud, flags.trouble).await;
+        cloud.forgive();
+        println!(
+            "EKS {name} for {}:",
+            humantime::format_duration(flags.trouble)
+        );
+        println!(
+            "  longest time between two readings of a cluster: {}",
+            ill.gaps()
+        );
+        good &= longest(&ill).is_some_and(|gap| gap <= flags.interval + Duration::from_secs(2));
+        before = ill;
+    }
+    stop.cancel();
+    served.await?;
+    Ok(good)
+}

@@ -1,0 +1,287 @@
+//! Many workloads over many clusters at once. The clusters are agents' wire behaviour, without members behind it.
+
+use std::{sync::Arc, time::Duration};
+
+use evenkeel_tests::{
+    fleet::{
+        agent::{Fleet, Profile, Stage, live},
+        endpoint::Entrance,
+        gauge::Gauge,
+        objects as wire_objects,
+    },
+    harness::{ControlPlane, Timings, eventually},
+};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use serde_json::{Value, json};
+use tokio::{
+    task::{AbortHandle, JoinSet},
+    time::Instant,
+};
+
+use crate::{Failed, Missed, hold, objects};
+
+/// For each stage of the run.
+const PATIENCE: Duration = Duration::from_mins(5);
+/// Nothing happens any more when no template had a turn for so long.
+const QUIET: Duration = Duration::from_secs(2);
+/// Between two counts of the bindings.
+const LOOK: Duration = Duration::from_millis(20);
+/// Requests under way while workloads are made.
+const WRITERS: usize = 16;
+/// The bar for the first pass, in milliseconds.
+const PLACED: f64 = 2000.0;
+/// The bar for the processor when nothing happens: leases of all clusters, and nothing else.
+const IDLE: f64 = 0.05;
+
+#[derive(clap::Args)]
+pub struct Flags {
+    /// Clusters.
+    #[arg(long, default_value_t = 1000)]
+    clusters: usize,
+    /// Workloads: one half copied, the other divided.
+    #[arg(long, default_value_t = 1000)]
+    workloads: usize,
+    /// Clusters that a copied one goes to.
+    #[arg(long, default_value_t = 10)]
+    copies: usize,
+    /// Clusters that a divided one is divided over, with two replicas in each.
+    #[arg(long, default_value_t = 100)]
+    shares: usize,
+    /// How long to measure the cost of rest.
+    #[arg(long, default_value = "30s", value_parser = humantime::parse_duration)]
+    rest: Duration,
+}
+
+/// The clusters' agents, each a task that can be ended.
+struct Agents {
+    tasks: JoinSet<()>,
+    handles: Vec<AbortHandle>,
+    _stage: tokio::sync::watch::Sender<Stage>,
+}
+
+fn name(index: usize) -> String {
+    format!("load-{index:04}")
+}
+
+fn join(control_plane: &ControlPlane, flags: &Flags) -> Agents {
+    let (stage, seen) = tokio::sync::watch::channel(Stage::Ramp);
+    let fleet = Arc::new(Fleet {
+        profile: Profile::Quiet,
+        interval: Duration::from_secs(10),
+        stage: seen,
+    });
+    let entrance = Entrance::new(vec![control_plane.address], &control_plane.data_dir());
+    let mut agents = Agents {
+        tasks: JoinSet::new(),
+        handles: Vec::new(),
+        _stage: stage,
+    };
+    for index in 0..flags.clusters {
+        let way = entrance.way(&name(index), fleet.interval);
+        let share = index as f64 / flags.clusters as f64;
+        let (fleet, phase) = (Arc::clone(&fleet), fleet.interval.mul_f64(share));
+        let handle = agents.tasks.spawn(async move {
+            tokio::time::sleep(phase).await;
+            live(fleet, way, name(index), index, phase).await;
+        });
+        agents.handles.push(handle);
+    }
+    agents
+}
+
+/// Until no template has had a turn for a while. Returns when the last one was seen.
+async fn at_rest(control_plane: &ControlPlane) -> Instant {
+    let mut last = (Instant::now(), -1.0);
+    eventually("placement comes to rest", PATIENCE, async || {
+        let turns = control_plane
+            .metric("evenkeel_propagation_turns_total")
+            .await;
+        if (turns - last.1).abs() > 0.5 {
+            last = (Instant::now(), turns);
+        }
+        if last.0.elapsed() >= QUIET {
+            Ok(())
+        } else {
+            Err(format!("{turns} turns"))
+        }
+    })
+    .await;
+    last.0
+}
+
+pub async fn run(flags: &Flags) -> Result<Missed, Failed> {
+    let mut control_plane = ControlPlane::start_with(Timings::DEFAULT, &[]).await;
+    let agents = join(&control_plane, flags);
+    let all = flags.clusters;
+    eventually("all clusters are Ready", PATIENCE, async || {
+        let ready = ready(&control_plane).await?;
+        if ready == all {
+            Ok(())
+        } else {
+            Err(format!("{ready} of {all}"))
+        }
+    })
+    .await;
+    create(&control_plane, flags).await?;
+    at_rest(&control_plane).await;
+    let empty = control_plane.process().resident();
+
+    let mut missed = Missed::new();
+    let begun = Instant::now();
+    let placed = place(&control_plane, flags).await?;
+    println!(
+        "{} workloads over {} clusters: placed after {:.0} ms",
+        flags.workloads,
+        flags.clusters,
+        placed.as_secs_f64() * 1e3
+    );
+    hold(
+        &mut missed,
+        "the first pass",
+        placed.as_secs_f64() * 1e3,
+        PLACED,
+    );
+    let written = at_rest(&control_plane).await - begun;
+    let objects = control_plane.metric("evenkeel_store_objects").await;
+    let resident = control_plane.process().resident();
+    println!(
+        "  all Works are written after {:.1} s: {objects:.0} objects",
+        written.as_secs_f64()
+    );
+    println!(
+        "  control plane {:.0} MB resident, {:.0} MB before",
+        resident as f64 / 1e6,
+        empty as f64 / 1e6
+    );
+
+    let gauge = Gauge::start(control_plane.process().pid());
+    tokio::time::sleep(flags.rest).await;
+    let cores = gauge.read().cores;
+    println!("  at rest {cores:.3} cores");
+    if cores > IDLE {
+        missed.push(format!("at rest {cores:.3} cores, the bar {IDLE}"));
+    }
+
+    let held = held(&control_plane, &name(0)).await?;
+    let before = control_plane
+        .metric("evenkeel_propagation_turns_total")
+        .await;
+    agents.handles[0].abort();
+    control_plane.turns(&name(0), "Unknown", PATIENCE).await;
+    at_rest(&control_plane).await;
+    let turns = control_plane
+        .metric("evenkeel_propagation_turns_total")
+        .await
+        - before;
+    println!("  a cluster that held {held} of them dies: {turns:.0} turns");
+    // One for the cluster's state, one for what that writes, and the same for its taint.
+    if turns > 4.0 * held as f64 + 10.0 {
+        missed.push(format!(
+            "{turns:.0} turns for the {held} workloads of a dead cluster"
+        ));
+    }
+
+    let begun = Instant::now();
+    control_plane.start_again().await;
+    let up = begun.elapsed();
+    let done = at_rest(&control_plane).await - begun;
+    println!(
+        "  a restart: ready after {:.1} s, everything looked at after {:.1} s",
+        up.as_secs_f64(),
+        done.as_secs_f64()
+    );
+    Ok(missed)
+}
+
+/// How many clusters are Ready.
+async fn ready(control_plane: &ControlPlane) -> Result<usize, String> {
+    let list = control_plane.object(wire_objects::CLUSTERS).await?;
+    let is_ready = |cluster: &&Value| {
+        let conditions = cluster["status"]["conditions"].as_array();
+        let mut conditions = conditions.into_iter().flatten();
+        conditions.any(|one| one["type"] == "Ready" && one["status"] == "True")
+    };
+    let clusters = list["items"].as_array().into_iter().flatten();
+    Ok(clusters.filter(is_ready).count())
+}
+
+async fn create(control_plane: &ControlPlane, flags: &Flags) -> Result<(), Failed> {
+    let endpoint = control_plane.admin_endpoint();
+    objects::create_namespace(&mut endpoint.connect().await?).await?;
+    let parts = (0..WRITERS).map(|writer| {
+        let endpoint = endpoint.clone();
+        async move {
+            let mut connection = endpoint.connect().await?;
+            for number in (writer..flags.workloads).step_by(WRITERS) {
+                let (kind, replicas) = match number % 2 {
+                    0 => ("copied", 2),
+                    _ => ("divided", 2 * flags.shares),
+                };
+                let body = objects::deployment(&format!("web-{number}"), kind, replicas);
+                objects::create(&mut connection, &objects::deployments(), &body).await?;
+            }
+            Ok::<_, Failed>(())
+        }
+    });
+    stream::iter(parts)
+        .buffer_unordered(WRITERS)
+        .try_collect::<()>()
+        .await
+}
+
+/// Creates the policies, and waits until every workload has a stored binding with its clusters. They are counted by a list of one:
+/// a watch would add the time that megabytes of them take to arrive, while the Works are being written.
+async fn place(control_plane: &ControlPlane, flags: &Flags) -> Result<Duration, Failed> {
+    let groups = |count: usize| json!([{"spreadByField": "cluster", "minGroups": count, "maxGroups": count}]);
+    let copied = json!({"spreadConstraints": groups(flags.copies)});
+    let divided = json!({
+        "spreadConstraints": groups(flags.shares),
+        "replicaScheduling": {"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Weighted",
+            "weightPreference": {"dynamicWeight": "AvailableReplicas"}},
+    });
+    let mut connection = control_plane.admin_endpoint().connect().await?;
+    let begun = Instant::now();
+    for (kind, placement) in [("copied", copied), ("divided", divided)] {
+        let selects = json!({"labelSelector": {"matchLabels": {"kind": kind}}});
+        let body = objects::policy(kind, &selects, &placement);
+        objects::create(&mut connection, &objects::policies(), &body).await?;
+    }
+    let first = format!("{}?limit=1", objects::bindings());
+    let mut looks = tokio::time::interval(LOOK);
+    loop {
+        looks.tick().await;
+        let page = connection.get(&first).await?.json()?;
+        let more = page["metadata"]["remainingItemCount"].as_u64().unwrap_or(0);
+        let bound = page["items"].as_array().map_or(0, Vec::len) + usize::try_from(more)?;
+        if bound >= flags.workloads {
+            break;
+        }
+        if begun.elapsed() > PATIENCE {
+            return Err(format!("only {bound} workloads have a binding").into());
+        }
+    }
+    let took = begun.elapsed();
+    let all = control_plane.object(&objects::bindings()).await?;
+    for binding in all["items"].as_array().into_iter().flatten() {
+        let clusters = binding["spec"]["clusters"].as_array().map_or(0, Vec::len);
+        let metadata = &binding["metadata"];
+        if metadata["generation"] != 1 || ![flags.copies, flags.shares].contains(&clusters) {
+            return Err(format!("{} was not made with its clusters", metadata["name"]).into());
+        }
+    }
+    Ok(took)
+}
+
+/// How many workloads have a copy in a cluster.
+async fn held(control_plane: &ControlPlane, cluster: &str) -> Result<usize, Failed> {
+    let list = control_plane.object(&objects::bindings()).await?;
+    let has_it = |binding: &&Value| {
+        let clusters = binding["spec"]["clusters"].as_array();
+        clusters
+            .into_iter()
+            .flatten()
+            .any(|target| target["name"] == cluster)
+    };
+    let bindings = list["items"].as_array().into_iter().flatten();
+    Ok(bindings.filter(has_it).count())
+}

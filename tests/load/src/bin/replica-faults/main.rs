@@ -1,0 +1,180 @@
+//! What clients and agents notice when something breaks below three control planes on three members of etcd.
+
+mod faults;
+mod load;
+mod soak;
+
+use std::{process::ExitCode, time::Duration};
+
+use clap::{Parser, ValueEnum as _};
+use evenkeel_tests::harness::{
+    Agent, ControlPlane, Ensemble, Folder, Target, Timings, fencing,
+    fencing::{Findings, Record},
+};
+use faults::Scene;
+use tokio::time::sleep;
+
+use self::load::Load;
+
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
+/// Lets one thing after the other break, for a while, and prints a table; or everything at once. Needs root, etcd, etcdctl, and for some of the
+/// scenes strace and faketime.
+#[derive(Parser)]
+#[command(version, about)]
+struct Flags {
+    /// What breaks; everything, if none is named.
+    #[arg(value_enum)]
+    scenes: Vec<Scene>,
+    /// For how long.
+    #[arg(long, default_value = "60s", value_parser = humantime::parse_duration)]
+    lasts: Duration,
+    /// Members, each with an agent.
+    #[arg(long, default_value_t = 6)]
+    agents: usize,
+    /// Everything at once instead, at random, and for so long. Memory and files must not grow, nobody who is alive may be called
+    /// Unknown, and at the end everything is where it is to be. Ctrl-C ends it earlier, with all of that.
+    #[arg(long, value_parser = humantime::parse_duration, value_name = "DURATION", conflicts_with_all = ["scenes", "lasts"])]
+    soak: Option<Duration>,
+    /// Agents without members beside the others, in a soak.
+    #[arg(long, default_value_t = 500, requires = "soak")]
+    fleet: usize,
+}
+
+/// Until a cluster joins, and until everything is as it was.
+const SETTLES: Duration = Duration::from_mins(2);
+/// Whoever is to be called Unknown for what happened is by then: the grace period, and some more.
+const AFTERWARDS: Duration = Duration::from_secs(50);
+
+#[tokio::main]
+async fn main() -> ExitCode {
+    let flags = Flags::parse();
+    if let Some(lasts) = flags.soak {
+        return if soak::run(lasts, flags.agents, flags.fleet).await {
+            ExitCode::SUCCESS
+        } else {
+            ExitCode::FAILURE
+        };
+    }
+    let scenes = match flags.scenes.as_slice() {
+        [] => Scene::value_variants(),
+        some => some,
+    };
+    let clocks = Folder::new();
+    let mut etcd = faults::ETCD.to_vec();
+    if scenes.contains(&Scene::LeadersPaused) {
+        etcd.extend(fencing::talkative());
+    }
+    let mut ensemble = Ensemble::start_with(Timings::DEFAULT, &etcd, |at| {
+        let clock = scenes.contains(&Scene::ClockStep);
+        let clock = clock.then(|| faults::clock(clocks.path(), at));
+        clock.map_or_else(Vec::new, |dial| dial.variables())
+    })
+    .await;
+    ensemble.leader(SETTLES).await;
+    let _fleet = join(&ensemble, flags.agents).await;
+    println!(
+        "| what | longest without a write | longest without a read from memory | false Unknowns | acknowledged writes lost | of |"
+    );
+    println!("|---|---|---|---|---|---|");
+    let mut is_good = true;
+    for scene in scenes {
+        let before = unknowns(&ensemble).await;
+        let is_recorded = *scene == Scene::LeadersPaused;
+        let record = is_recorded.then(|| Record::start(&ensemble.etcd));
+        let load = Load::start(&ensemble, is_recorded).await;
+        sleep(Duration::from_secs(5)).await;
+        scene.play(&mut ensemble, clocks.path(), flags.lasts).await;
+        sleep(AFTERWARDS).await;
+        ensemble.ready().await;
+        let seen = load.stop(&ensemble).await;
+        let blamed = unknowns(&ensemble).await - before;
+        println!(
+            "| {} | {:.1} s | {:.1} s | {blamed} | {} | {} |",
+            scene.text(),
+            seen.unwritten.as_secs_f64(),
+            seen.unread.as_secs_f64(),
+            seen.lost,
+            seen.acknowledged
+        );
+        for odd in &seen.odd {
+            eprintln!("refused without a word of when to come back: {odd}");
+        }
+        is_good &= blamed == 0 && seen.lost == 0 && seen.odd.is_empty();
+        if let Some(record) = record {
+            is_good &= tell(&record.end(&ensemble.etcd).await, &ensemble).await;
+        }
+    }
+    if is_good {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
+}
+
+/// Whose changes took effect. `false`: some should not have.
+async fn tell(findings: &Findings, ensemble: &Ensemble) -> bool {
+    let mut refused = 0.0;
+    for replica in &ensemble.replicas {
+        refused += replica.metric("evenkeel_store_late_writes_total").await;
+    }
+    let Findings {
+        terms,
+        led,
+        late,
+        free,
+    } = findings;
+    println!(
+        "{terms} times another one led; {led} changes by those who did, {refused} refused that came too late, {} made",
+        late.len()
+    );
+    for what in late {
+        eprintln!("came too late, and was made: {what}");
+    }
+    for what in free {
+        eprintln!("by a controller, whoever leads: {what}");
+    }
+    late.is_empty() && free.is_empty()
+}
+
+/// Members whose agents know all replicas.
+async fn join(ensemble: &Ensemble, count: usize) -> Vec<(Target, Agent)> {
+    let first = &ensemble.replicas[0];
+    let servers: Vec<_> = ensemble
+        .replicas
+        .iter()
+        .map(|replica| format!("https://{}", replica.address))
+        .collect();
+    let mut fleet = Vec::new();
+    for number in 0..count {
+        let target = Target::simulated(&format!("m{number}"), "eu-west-1").await;
+        let mut flags = first.join_flags(&target.name);
+        if let Some(at) = flags.iter().position(|flag| flag == "--server") {
+            flags[at + 1] = servers.join(",");
+        }
+        let agent = Agent::start(&target.name, &flags, &target.kubeconfig, first, &[]);
+        fleet.push((target, agent));
+    }
+    for (target, _) in &fleet {
+        first.turns(&target.name, "True", SETTLES).await;
+    }
+    fleet
+}
+
+/// How often a cluster was called Unknown so far.
+async fn unknowns(ensemble: &Ensemble) -> u64 {
+    let replica: &ControlPlane = &ensemble.replicas[0];
+    let events = replica.object("/api/v1/events").await;
+    let events = events.unwrap_or_else(|why| panic!("no events: {why}"));
+    let count = |event: &serde_json::Value| event["count"].as_u64().unwrap_or(1).max(1);
+    let unknown = events["items"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter(|event| event["reason"] == "ClusterStatusUnknown");
+    unknown
+        .inspect(|event| eprintln!("{} times: {}", count(event), event["message"]))
+        .map(count)
+        .sum()
+}

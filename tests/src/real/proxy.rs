@@ -1,0 +1,205 @@
+//! A way into a real cluster that can be broken as a simulated member can be: its own TLS, a token that may do everything,
+//! and switches for the network and the health checks. Everything else goes through to the cluster, and back.
+
+use std::{io, net::SocketAddr, path::Path, sync::Arc};
+
+use http::{HeaderMap, Request, Response, StatusCode, header};
+use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
+use hyper::{
+    body::{Bytes, Incoming},
+    service::service_fn,
+};
+use hyper_util::{
+    rt::{TokioExecutor, TokioIo},
+    server::conn::auto,
+};
+use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::TlsAcceptor;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    ca::{Authority, server_config},
+    harness::control_plane::client_of,
+    member::{
+        front,
+        switches::{CHECKS, Switches},
+    },
+};
+
+type Body = UnsyncBoxBody<Bytes, kube::Error>;
+
+/// Why there is no way in.
+#[derive(Debug, thiserror::Error)]
+pub enum GateError {
+    #[error("cannot listen: {0}")]
+    Listen(#[from] io::Error),
+    #[error("cannot make certificates: {0}")]
+    Certificates(#[from] rcgen::Error),
+    #[error("cannot use the certificates: {0}")]
+    Tls(#[from] rustls::Error),
+}
+
+/// An open gate. Shut when dropped.
+pub struct Gate {
+    pub address: SocketAddr,
+    pub switches: Switches,
+    pub token: String,
+    authority: Authority,
+    shutdown: CancellationToken,
+}
+
+impl Gate {
+    /// In front of the cluster of this kubeconfig.
+    pub async fn open(kubeconfig: &Path) -> Result<Self, GateError> {
+        let authority = Authority::new("gate")?;
+        let identity = authority.server(&[[127, 0, 0, 1].into()])?;
+        let tls = TlsAcceptor::from(Arc::new(server_config(&identity)?));
+        let outer = TcpListener::bind(("127.0.0.1", 0)).await?;
+        let inner = TcpListener::bind(("127.0.0.1", 0)).await?;
+        let (address, behind) = (outer.local_addr()?, inner.local_addr()?);
+        let switches = Switches::default();
+        let shutdown = CancellationToken::new();
+        let passage = Passage {
+            client: client_of(kubeconfig).await,
+            switches: switches.clone(),
+            token: format!("{:032x}", rand::random::<u128>()),
+        };
+        let token = passage.token.clone();
+        tokio::spawn(front::run(
+            outer,
+            behind,
+            switches.network(),
+            shutdown.clone(),
+        ));
+        tokio::spawn(serve(inner, tls, passage, shutdown.clone()));
+        Ok(Self {
+            address,
+            switches,
+            token,
+            authority,
+            shutdown,
+        })
+    }
+
+    /// The certificate of its authority, PEM.
+    pub fn authority(&self) -> &str {
+        self.authority.certificate()
+    }
+
+    /// A kubeconfig of one context that may do what that of the cluster may.
+    pub fn kubeconfig(&self, name: &str) -> String {
+        let server = format!("https://{}", self.address);
+        crate::kubeconfig::with_token(name, &server, self.authority(), &self.token)
+    }
+}
+
+impl Drop for Gate {
+    fn drop(&mut self) {
+        self.shutdown.cancel();
+    }
+}
+
+/// What a connection needs.
+#[derive(Clone)]
+struct Passage {
+    client: kube::Client,
+    switches: Switches,
+    token: String,
+}
+
+async fn serve(
+    listener: TcpListener,
+    tls: TlsAcceptor,
+    passage: Passage,
+    shutdown: CancellationToken,
+) {
+    while let Some(accepted) = shutdown.run_until_cancelled(listener.accept()).await {
+        let Ok((stream, _)) = accepted else { continue };
+        let (tls, passage, stop) = (tls.clone(), passage.clone(), shutdown.clone());
+        tokio::spawn(async move { stop.run_until_cancelled(carry(stream, tls, passage)).await });
+    }
+}
+
+/// One connection, until either side ends it.
+async fn carry(stream: TcpStream, tls: TlsAcceptor, passage: Passage) {
+    let Ok(stream) = tls.accept(stream).await else {
+        return;
+    };
+    let service = service_fn(move |request| {
+        let passage = passage.clone();
+        async move { Ok::<_, std::convert::Infallible>(passage.answer(request).await) }
+    });
+    let _ = auto::Builder::new(TokioExecutor::new())
+        .serve_connection(TokioIo::new(stream), service)
+        .await;
+}
+
+impl Passage {
+    async fn answer(&self, request: Request<Incoming>) -> Response<Body> {
+        let shown = request.headers().get(header::AUTHORIZATION);
+        if shown.is_none_or(|shown| shown.as_bytes() != format!("Bearer {}", self.token).as_bytes())
+        {
+            return plain(StatusCode::UNAUTHORIZED, "not the gate's token".to_owned());
+        }
+        if matches!(request.uri().path(), "/readyz" | "/healthz")
+            && !self.switches.state().failing.is_empty()
+        {
+            return plain(StatusCode::INTERNAL_SERVER_ERROR, self.checks());
+        }
+        match self.forward(request).await {
+            Ok(answer) => answer,
+            Err(error) => plain(StatusCode::BAD_GATEWAY, error.to_string()),
+        }
+    }
+
+    /// As an API server tells what is wrong with it.
+    fn checks(&self) -> String {
+        let checks = CHECKS.map(|check| match self.switches.check(check) {
+            Ok(()) => format!("[+]{check} ok\n"),
+            Err(_) => format!("[-]{check} failed: reason withheld\n"),
+        });
+        format!("[+]ping ok\n{}readyz check failed\n", checks.concat())
+    }
+
+    async fn forward(
+        &self,
+        request: Request<Incoming>,
+    ) -> Result<Response<Body>, Box<dyn std::error::Error + Send + Sync>> {
+        let (parts, body) = request.into_parts();
+        let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
+        let mut onward =
+            Request::builder()
+                .method(parts.method)
+                .uri(path)
+                .body(kube::client::Body::from(
+                    body.collect().await?.to_bytes().to_vec(),
+                ))?;
+        *onward.headers_mut() = for_the_next(parts.headers);
+        onward.headers_mut().remove(header::AUTHORIZATION);
+        let (mut parts, body) = self.client.send(onward).await?.into_parts();
+        parts.headers = for_the_next(parts.headers);
+        parts.version = http::Version::default();
+        Ok(Response::from_parts(parts, body.boxed_unsync()))
+    }
+}
+
+/// Headers without those that concern one connection alone.
+fn for_the_next(mut headers: HeaderMap) -> HeaderMap {
+    for name in [
+        header::HOST,
+        header::CONNECTION,
+        header::TRANSFER_ENCODING,
+        header::CONTENT_LENGTH,
+        header::UPGRADE,
+    ] {
+        headers.remove(name);
+    }
+    headers
+}
+
+fn plain(code: StatusCode, text: String) -> Response<Body> {
+    let body = Full::from(text).map_err(|never: std::convert::Infallible| match never {});
+    let mut response = Response::new(body.boxed_unsync());
+    *response.status_mut() = code;
+    response
+}

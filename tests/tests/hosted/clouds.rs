@@ -1,0 +1,275 @@
+//! The test cloud, a clock that the test moves, and clients with good credentials in each of the three clouds.
+
+use std::{collections::BTreeMap, sync::OnceLock, time::Duration};
+
+use evenkeel_cloud::{clouds::Providers, env::Surroundings, transport::Trust};
+use evenkeel_hosted::{
+    operation::Operation,
+    provider::{self, CloudError, Clouds, Observation, Progress, Started, Target},
+};
+use evenkeel_shared::hosted::Provider;
+use evenkeel_tests::{
+    clock::HandClock,
+    cloud::{Cloud, Edit, Settings, variables},
+};
+use serde_json::{Value, json};
+use tokio::net::TcpListener;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+/// Secrets that are to be seen nowhere.
+pub const MARK: &str = "m4rked-secret";
+/// How long clusters take in the test cloud.
+pub const CLUSTER: Duration = Duration::from_secs(30);
+/// How long pools take.
+pub const GROUP: Duration = Duration::from_secs(20);
+
+pub struct Ground {
+    pub cloud: Cloud,
+    pub clock: HandClock,
+    variables: Vec<(String, String)>,
+    google: OnceLock<Vec<u8>>,
+    _stop: DropGuard,
+}
+
+impl Ground {
+    pub async fn new() -> Self {
+        Self::with_pages_of(100).await
+    }
+
+    /// Whoever does not turn the pages of lists sees so many names.
+    pub async fn with_pages_of(page: usize) -> Self {
+        let clock = HandClock::new("2026-01-02T03:04:05Z".parse().expect("a time"));
+        let cloud = Cloud::new(Settings {
+            cluster: CLUSTER,
+            group: GROUP,
+            page,
+            keys: BTreeMap::from([("AKIATESTCLOUD".into(), MARK.into())]),
+            applications: BTreeMap::from([("app".into(), MARK.into())]),
+            clock: clock.shared(),
+        });
+        Self::over(cloud, clock).await
+    }
+
+    async fn over(cloud: Cloud, clock: HandClock) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let variables = variables(listener.local_addr().expect("an address"));
+        let stop = CancellationToken::new();
+        tokio::spawn(cloud.clone().serve(listener, stop.clone()));
+        Self {
+            cloud,
+            clock,
+            variables,
+            google: OnceLock::new(),
+            _stop: stop.drop_guard(),
+        }
+    }
+
+    /// The same as it is now, which from now on goes its own way.
+    pub async fn copy(&self) -> Self {
+        let clock = HandClock::new(self.clock.now());
+        let mut copy = Self::over(self.cloud.copy(clock.shared()), clock).await;
+        copy.google.clone_from(&self.google);
+        copy
+    }
+
+    /// Where it is.
+    pub fn url(&self) -> String {
+        self.variables[0].1.clone()
+    }
+
+    /// Clients as a new process has them.
+    pub fn clouds(&self) -> Providers {
+        static TRUST: OnceLock<Trust> = OnceLock::new();
+        let trust = TRUST.get_or_init(|| Trust::new(None).expect("roots"));
+        let surroundings = Surroundings::new(self.variables.clone());
+        Providers::new(trust.clone(), surroundings, self.clock.shared()).expect("clients")
+    }
+
+    /// The data of a Secret that a cloud accepts.
+    pub fn credential(&self, provider: Provider) -> BTreeMap<String, Vec<u8>> {
+        let key = || {
+            let key = self.cloud.google_key("robot@example.com");
+            key.expect("a key").to_string().into_bytes()
+        };
+        let google;
+        let pairs: &[(&str, &[u8])] = match provider {
+            Provider::Eks => &[
+                ("AWS_ACCESS_KEY_ID", b"AKIATESTCLOUD"),
+                ("AWS_SECRET_ACCESS_KEY", MARK.as_bytes()),
+            ],
+            Provider::Aks => &[
+                ("azurecredentialConfig-subscriptionId", b"s"),
+                ("azurecredentialConfig-tenantId", b"t"),
+                ("azurecredentialConfig-clientId", b"app"),
+                ("azurecredentialConfig-clientSecret", MARK.as_bytes()),
+            ],
+            Provider::Gke => {
+                google = [(
+                    "googlecredentialConfig-authEncodedJson",
+                    self.google.get_or_init(key).as_slice(),
+                )];
+                &google
+            }
+        };
+        let pairs = pairs.iter();
+        pairs
+            .map(|(name, value)| ((*name).to_owned(), value.to_vec()))
+            .collect()
+    }
+
+    pub fn target(&self, provider: Provider, config: &Value) -> Target {
+        Target {
+            provider,
+            config: config.clone(),
+            // Google's machines are told their tokens: a signature takes longer than all the rest.
+            credential: (provider != Provider::Gke).then(|| self.credential(provider)),
+        }
+    }
+
+    /// A client for the cluster of a config.
+    pub fn client(&self, provider: Provider, config: &Value) -> Client<'_> {
+        let client = self.clouds().connect(&self.target(provider, config));
+        Client {
+            ground: self,
+            cloud: client.expect("a client"),
+        }
+    }
+
+    /// Somebody makes the cluster of [`config`] in the cloud, with its pools.
+    pub async fn make(&self, provider: Provider) {
+        let config = config(provider, "c");
+        let client = self.client(provider, &config);
+        let pools = config[provider.pools_field()].clone();
+        let create = Operation::CreateCluster { config };
+        let made = client.through(&create).await;
+        assert_eq!(made, Ok(Progress::Succeeded));
+        // Elsewhere they come with the cluster.
+        let pools = pools.as_array().filter(|_| provider == Provider::Eks);
+        for config in pools.into_iter().flatten() {
+            let name = config[provider.pool_name_field()].as_str();
+            let create = Operation::CreatePool {
+                name: name.unwrap_or_default().into(),
+                config: config.clone(),
+            };
+            let made = client.through(&create).await;
+            assert_eq!(made, Ok(Progress::Succeeded));
+        }
+    }
+
+    /// Somebody's edit in the console.
+    pub fn console(&self, cluster: &str, pool: Option<&str>, set: &[(&str, Value)]) {
+        let set = set
+            .iter()
+            .map(|(at, value)| ((*at).to_owned(), value.clone()));
+        let edit = Edit {
+            pool: pool.map(str::to_owned),
+            set: set.collect(),
+            seconds: 0,
+        };
+        self.cloud.edit(cluster, &edit).expect("a cluster");
+    }
+
+    /// The next requests of a kind go wrong.
+    pub fn fault(&self, fault: Value) {
+        let fault = serde_json::from_value(fault);
+        self.cloud.fault(fault.expect("a fault"));
+    }
+
+    /// Requests that changed something, or were to, with their answers' status. Those for tokens are none.
+    pub fn writes(&self) -> Vec<String> {
+        let log = self.cloud.log().into_iter();
+        let log = log
+            .filter(|one| one.method != "GET" && !one.path.ends_with("/token") && one.path != "/");
+        log.map(|one| {
+            let path = one.path.split('?').next().unwrap_or_default();
+            // What is above the cluster is always the same.
+            let below = ["/managedClusters", "/locations"]
+                .iter()
+                .find_map(|part| path.split_once(part));
+            let path = below.map_or(path, |(_, below)| below);
+            format!("{} {path} {}", one.method, one.status)
+        })
+        .collect()
+    }
+
+    /// The writes that were accepted.
+    pub fn accepted(&self) -> Vec<String> {
+        let writes = self.writes().into_iter();
+        writes
+            .filter_map(|line| {
+                let (line, status) = line.rsplit_once(' ')?;
+                status.starts_with('2').then(|| line.to_owned())
+            })
+            .collect()
+    }
+}
+
+/// A client of one cluster.
+pub struct Client<'a> {
+    ground: &'a Ground,
+    pub cloud: Box<dyn provider::Cloud>,
+}
+
+impl Client<'_> {
+    pub async fn seen(&self) -> Option<Observation> {
+        self.cloud.observe().await.expect("it is read")
+    }
+
+    pub async fn start(&self, operation: &Operation, token: &str) -> Result<Started, CloudError> {
+        let seen = self.seen().await;
+        self.cloud.start(operation, seen.as_ref(), token).await
+    }
+
+    /// Sends, and lets the time pass that it takes.
+    pub async fn through(&self, operation: &Operation) -> Result<Progress, CloudError> {
+        let token = uuid::Uuid::new_v4().to_string();
+        let Started::Running(id) = self.start(operation, &token).await? else {
+            return Ok(Progress::Succeeded);
+        };
+        let progress = self.cloud.poll(operation, &id).await?;
+        assert!(
+            matches!(progress, Progress::Running(_)),
+            "it takes its time"
+        );
+        self.ground.clock.pass(CLUSTER);
+        self.cloud.poll(operation, &id).await
+    }
+}
+
+/// A config of a cluster that is to be made, with two pools.
+pub fn config(provider: Provider, name: &str) -> Value {
+    match provider {
+        Provider::Eks => json!({
+            "displayName": name, "region": "eu-west-1", "imported": false, "kubernetesVersion": "1.33",
+            "subnets": ["subnet-0a", "subnet-0b"], "serviceRole": "role", "tags": {"a": "1"},
+            "nodeGroups": [pool(provider, "blue"), pool(provider, "red")],
+        }),
+        Provider::Aks => json!({
+            "clusterName": name, "resourceGroup": "g", "resourceLocation": "westeurope", "imported": false,
+            "kubernetesVersion": "1.33", "tags": {"a": "1"},
+            "nodePools": [pool(provider, "blue"), pool(provider, "red")],
+        }),
+        Provider::Gke => json!({
+            "clusterName": name, "projectID": "example-project", "region": "europe-west1", "imported": false,
+            "kubernetesVersion": "1.33", "releaseChannel": "UNSPECIFIED", "labels": {"a": "1"},
+            "nodePools": [pool(provider, "blue"), pool(provider, "red")],
+        }),
+    }
+}
+
+/// A config of a pool.
+pub fn pool(provider: Provider, name: &str) -> Value {
+    match provider {
+        Provider::Eks => json!({
+            "nodegroupName": name, "nodeRole": "arn:aws:iam::111122223333:role/node", "subnets": ["subnet-0a"],
+            "minSize": 1, "maxSize": 3, "desiredSize": 1, "labels": {"l": "1"},
+        }),
+        Provider::Aks => {
+            json!({"name": name, "mode": "System", "count": 1, "vmSize": "Standard_D2s_v5", "nodeLabels": {"l": "1"}})
+        }
+        Provider::Gke => json!({
+            "name": name, "initialNodeCount": 1, "config": {"labels": {"l": "1"}},
+            "management": {"autoRepair": true, "autoUpgrade": false},
+        }),
+    }
+}
