@@ -10,6 +10,7 @@
 //! Rules: [`validate`], [`condition`], [`taint`], [`quantity`], [`selector`], [`validate::names`] of names, and [`field`] for what is wrong with an object.
 #![deny(missing_docs)]
 
+pub mod backoff;
 pub mod binding;
 pub mod cluster;
 pub mod condition;

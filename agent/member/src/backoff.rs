@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use evenkeel_shared::backoff;
+
 /// Doubles from `first` to `most`; each wait is drawn from the upper half, so that agents do not come back together.
 #[derive(Clone, Debug)]
 pub struct Backoff {
@@ -21,10 +23,7 @@ impl Backoff {
 
     /// The wait before the next try.
     pub fn wait(&mut self) -> Duration {
-        let whole = self
-            .first
-            .saturating_mul(2_u32.saturating_pow(self.failures))
-            .min(self.most);
+        let whole = backoff::exponential(self.first, self.most, self.failures);
         self.failures = self.failures.saturating_add(1);
         whole.mul_f64(rand::random_range(0.5..=1.0))
     }

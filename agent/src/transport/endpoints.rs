@@ -12,6 +12,7 @@
 
 use std::time::Duration;
 
+use evenkeel_shared::backoff;
 use http::Uri;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
@@ -65,9 +66,9 @@ impl Candidate {
 
     /// For longer than the last time.
     fn avoid(&mut self, spread: Duration, now: Instant, draw: f64) {
-        let times = 2_u32.saturating_pow(self.failures).min(MOST_AVOIDED);
+        let delay = backoff::exponential(spread, spread * MOST_AVOIDED, self.failures);
         self.failures = self.failures.saturating_add(1);
-        self.avoided_until = Some(now + (spread * times).mul_f64(0.5 + draw / 2.0));
+        self.avoided_until = Some(now + delay.mul_f64(0.5 + draw / 2.0));
     }
 
     /// `None`, which comes first: there is nothing against it.

@@ -14,6 +14,7 @@ use std::{
     time::Duration,
 };
 
+use evenkeel_shared::backoff;
 use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
@@ -117,9 +118,7 @@ const LAST_RETRY: Duration = Duration::from_secs(30);
 
 /// The pause after so many failures in a row.
 fn retry_after(failures: u32) -> Duration {
-    FIRST_RETRY
-        .saturating_mul(1 << failures.saturating_sub(1).min(16))
-        .min(LAST_RETRY)
+    backoff::exponential(FIRST_RETRY, LAST_RETRY, failures.saturating_sub(1))
 }
 
 /// Gives every marked key its turn, `concurrency` at a time, until `stop`. Turns that are under way are finished.

@@ -3,7 +3,6 @@
 
 use std::{collections::BTreeSet, path::Path};
 
-use evenkeel_kinds;
 use evenkeel_shared::{openapi::Shape, policy::PropagationSpec};
 use serde_json::{Value, json};
 

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use evenkeel_shared::hosted::{OperationStatus, Phase};
+use evenkeel_shared::{
+    backoff,
+    hosted::{OperationStatus, Phase},
+};
 use jiff::{SignedDuration, Timestamp};
 
 use super::{BUSY, POLL, Part, Pass, WATCH, WriteError};
@@ -226,8 +229,8 @@ impl Pass<'_> {
     fn failed(&mut self, operation: &Operation, words: String, after: Option<Duration>) {
         let failures = self.state.status.operation.as_ref();
         let failures = failures.map_or(0, |standing| standing.failures);
-        let shift = u32::try_from(failures).unwrap_or(u32::MAX).min(6);
-        let pause = FIRST_RETRY.saturating_mul(1 << shift).min(LAST_RETRY);
+        let earlier = u32::try_from(failures).unwrap_or(u32::MAX);
+        let pause = backoff::exponential(FIRST_RETRY, LAST_RETRY, earlier);
         let pause = pause.max(after.unwrap_or_default());
         let until = self.now.checked_add(pause).unwrap_or(self.now);
         self.tell(

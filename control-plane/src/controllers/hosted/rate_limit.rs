@@ -4,7 +4,7 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use evenkeel_shared::hosted::Provider;
+use evenkeel_shared::{backoff, hosted::Provider};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::{
@@ -147,9 +147,8 @@ impl Accounts {
         if pace.paused.is_none_or(|until| until <= now) {
             pace.throttles = pace.throttles.saturating_add(1);
         }
-        let longest = FIRST_PAUSE
-            .saturating_mul(1 << pace.throttles.saturating_sub(1).min(16))
-            .min(LAST_PAUSE);
+        let longest =
+            backoff::exponential(FIRST_PAUSE, LAST_PAUSE, pace.throttles.saturating_sub(1));
         let asked = asked.unwrap_or_default().min(LONGEST_ASKED);
         let until = now + asked + longest.mul_f64(draw.clamp(0.0, 1.0));
         let until = pace.paused.map_or(until, |paused| paused.max(until));

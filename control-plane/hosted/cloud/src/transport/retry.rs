@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use evenkeel_hosted::provider::{Class, CloudError};
+use evenkeel_shared::backoff;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -99,7 +100,7 @@ fn is_worth_it(class: &Class, kind: Kind) -> bool {
 
 /// A pause anywhere between nothing and a bound that doubles with each attempt; `random` is from 0 to 1.
 fn jitter(made: u32, random: f64) -> Duration {
-    let bound = FIRST.saturating_mul(1 << (made - 1).min(16)).min(LAST);
+    let bound = backoff::exponential(FIRST, LAST, made - 1);
     bound.mul_f64(random.clamp(0.0, 1.0))
 }
 

@@ -81,7 +81,7 @@ impl EmbeddedEngine {
                 cache_bytes: options.engine_cache_bytes,
                 costs: Arc::clone(&costs),
             },
-            pause: recovery::FIRST_PAUSE,
+            recovery_attempts: 0,
             shared: Arc::clone(&shared),
             requests,
             revision: opened.revision,

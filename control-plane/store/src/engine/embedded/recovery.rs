@@ -10,6 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use evenkeel_shared::backoff;
 use redb::{Database, ReadableDatabase as _};
 use tokio::sync::mpsc::error::TryRecvError;
 
@@ -25,7 +26,7 @@ use crate::{
 };
 
 /// Before the file is opened again for the first time. It doubles until a commit succeeds.
-pub(super) const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(8);
 
 /// Where the file is, and how it is opened.
@@ -86,8 +87,12 @@ impl Writer {
     ) -> bool {
         self.database = None;
         let mended = loop {
-            thread::park_timeout(self.pause);
-            self.pause = (self.pause * 2).min(LONGEST_PAUSE);
+            thread::park_timeout(backoff::exponential(
+                FIRST_PAUSE,
+                LONGEST_PAUSE,
+                self.recovery_attempts,
+            ));
+            self.recovery_attempts = self.recovery_attempts.saturating_add(1);
             loop {
                 match self.requests.try_recv() {
                     Ok(Request::Close { reply }) => {

@@ -9,7 +9,6 @@ use std::{
         Arc, Weak,
         atomic::{AtomicU64, Ordering},
     },
-    time::Duration,
 };
 
 use bytes::Bytes;
@@ -26,7 +25,7 @@ use super::{
     delay::Delay,
     layout,
     layout::{DELETIONS, META, OBJECTS, STATE},
-    recovery::{FIRST_PAUSE, Home},
+    recovery::Home,
 };
 use crate::{
     Object, Revision, Write,
@@ -76,8 +75,8 @@ pub(super) struct Writer {
     /// Not there while the file has to be opened again.
     pub database: Option<Arc<Database>>,
     pub home: Home,
-    /// Before the next attempt to open the file again.
-    pub pause: Duration,
+    /// The attempts to reopen the file since the last successful write.
+    pub recovery_attempts: u32,
     pub shared: Arc<Shared>,
     pub requests: mpsc::Receiver<Request>,
     pub revision: Revision,
@@ -276,7 +275,7 @@ impl Writer {
                 doubtful: Some(made),
             });
         }
-        self.pause = FIRST_PAUSE;
+        self.recovery_attempts = 0;
         self.shared.commits.fetch_add(1, Ordering::Relaxed);
         self.shared
             .checkpointed

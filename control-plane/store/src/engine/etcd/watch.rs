@@ -3,6 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use evenkeel_shared::backoff;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 use tonic::Status;
@@ -67,7 +68,7 @@ enum End {
 impl Feed {
     /// Follows for ever.
     pub async fn run(mut self) {
-        let mut pause = FIRST_PAUSE;
+        let mut failures = 0_u32;
         loop {
             let before = self.at;
             let ended = match self.follow().await {
@@ -75,15 +76,16 @@ impl Feed {
                 End::Broken(why) => Some(why),
             };
             if self.at > before {
-                pause = FIRST_PAUSE;
+                failures = 0;
             }
             if let Some(why) = ended {
                 tracing::warn!(%why, "the watch on etcd is interrupted");
                 *self.seen.interruption.write() = Some(why);
                 // Half of it at least, so that replicas do not come back all at once.
                 let share = rand::random_range(0.5..1.0);
-                tokio::time::sleep(pause.mul_f64(share)).await;
-                pause = (pause * 2).min(LONGEST_PAUSE);
+                let delay = backoff::exponential(FIRST_PAUSE, LONGEST_PAUSE, failures);
+                tokio::time::sleep(delay.mul_f64(share)).await;
+                failures = failures.saturating_add(1);
             }
         }
     }
