@@ -1,15 +1,12 @@
-//! Work by key: coalesced, never two at a time for one key, and again after a while when it failed.
+//! The work queue: keys are deduplicated, never reconciled twice at a time, and retried with backoff.
 //!
-//! A trigger marks a key; however often it is marked before its turn comes, it is one turn. A key that is marked during
-//! its turn gets another one. This is all the scheduling that a level-triggered controller needs; but what concerns
-//! everything, as a restart does, has its turns behind what somebody just changed.
+//! A key that is added during its reconcile is reconciled again afterwards. Background keys, such as all keys after a restart,
+//! wait behind the keys of recent changes.
 
 use std::{
     cmp::Reverse,
     collections::{BTreeSet, HashMap, HashSet},
-    future::Future,
     hash::Hash,
-    panic::AssertUnwindSafe,
     sync::Arc,
     time::Duration,
 };
@@ -17,160 +14,143 @@ use std::{
 use evenkeel_shared::backoff;
 use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
 use parking_lot::Mutex;
+use prometheus_client::metrics::gauge::Gauge;
 use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
 
-/// A turn is not put off for longer. It may come too early at no harm, and times that clients write cannot all be added to
-/// a moment.
-const LONGEST: Duration = Duration::from_hours(24);
+/// The longest requeue. An early reconcile does no harm, and a duration that a client wrote could overflow an `Instant`.
+const MAX_REQUEUE: Duration = Duration::from_hours(24);
+const FIRST_RETRY: Duration = Duration::from_millis(100);
+const MAX_RETRY: Duration = Duration::from_secs(30);
 
-/// Keys that are due. Cheap to clone; bounded by the number of keys there are.
+/// The keys that need a reconcile. Clones share one queue, which holds each key at most once.
 #[derive(Debug)]
-pub struct Due<K> {
-    /// Whether each can wait for all that cannot.
-    marked: Arc<Mutex<HashMap<K, bool>>>,
-    ring: Arc<Notify>,
+pub struct WorkQueue<K> {
+    /// The added keys, and whether each is a background key.
+    added: Arc<Mutex<HashMap<K, bool>>>,
+    wakeup: Arc<Notify>,
 }
 
-impl<K> Clone for Due<K> {
+impl<K> Clone for WorkQueue<K> {
     fn clone(&self) -> Self {
         Self {
-            marked: Arc::clone(&self.marked),
-            ring: Arc::clone(&self.ring),
+            added: Arc::clone(&self.added),
+            wakeup: Arc::clone(&self.wakeup),
         }
     }
 }
 
-impl<K> Default for Due<K> {
+impl<K> Default for WorkQueue<K> {
     fn default() -> Self {
         Self {
-            marked: Arc::default(),
-            ring: Arc::default(),
+            added: Arc::default(),
+            wakeup: Arc::default(),
         }
     }
 }
 
-impl<K: Clone + Eq + Hash> Due<K> {
-    pub fn mark(&self, key: K) {
-        self.mark_all([key]);
+impl<K: Clone + Eq + Hash> WorkQueue<K> {
+    pub fn add(&self, key: K) {
+        self.add_all([key]);
     }
 
-    pub fn mark_all(&self, keys: impl IntoIterator<Item = K>) {
+    pub fn add_all(&self, keys: impl IntoIterator<Item = K>) {
         let keys = keys.into_iter().map(|key| (key, false));
-        self.marked.lock().extend(keys);
-        self.ring.notify_one();
+        self.added.lock().extend(keys);
+        self.wakeup.notify_one();
     }
 
-    /// Marks what is looked at because everything is: it has its turns when nothing else waits for one.
-    pub fn mark_later(&self, keys: impl IntoIterator<Item = K>) {
-        let mut marked = self.marked.lock();
+    /// Adds keys that are reconciled only when no other key of their priority waits.
+    pub fn add_background(&self, keys: impl IntoIterator<Item = K>) {
+        let mut added = self.added.lock();
         for key in keys {
-            marked.entry(key).or_insert(true);
+            added.entry(key).or_insert(true);
         }
-        drop(marked);
-        self.ring.notify_one();
+        drop(added);
+        self.wakeup.notify_one();
     }
 
-    /// Everything that is marked; it no longer is.
+    /// Removes and returns all added keys.
     pub fn take(&self) -> HashSet<K> {
-        self.take_marked().into_keys().collect()
+        self.take_added().into_keys().collect()
     }
 
-    fn take_marked(&self) -> HashMap<K, bool> {
-        std::mem::take(&mut *self.marked.lock())
+    fn take_added(&self) -> HashMap<K, bool> {
+        std::mem::take(&mut *self.added.lock())
     }
 
     pub fn len(&self) -> usize {
-        self.marked.lock().len()
+        self.added.lock().len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.marked.lock().is_empty()
+        self.added.lock().is_empty()
     }
 
-    /// Whether this is the last handle: nobody would see what it marks.
+    /// Returns whether this is the last handle, so that added keys would never be read.
     pub fn is_abandoned(&self) -> bool {
-        Arc::strong_count(&self.marked) == 1
+        Arc::strong_count(&self.added) == 1
     }
 
-    /// Until something is marked. Only one waits at a time.
+    /// Waits until a key is added. Only one task may wait.
     pub async fn wait(&self) {
-        self.ring.notified().await;
+        self.wakeup.notified().await;
     }
 }
 
-/// Whose turn comes first: the higher rank, then what cannot wait, then the smaller number.
-type Order = (Reverse<i32>, bool, u64);
+/// The position of a waiting key: higher priority first, then background keys last, then in the order of arrival.
+type Position = (Reverse<i32>, bool, u64);
 
-/// How a turn ended.
+/// How a reconcile ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Turn {
-    /// Nothing more to do until it is marked again.
+pub enum ReconcileResult {
+    /// The key needs no reconcile until it is added again.
     Done,
-    /// Look again after that time.
-    Again(Duration),
-    /// It failed; look again after a while that grows with every failure.
+    /// The key is reconciled again after this time at the latest.
+    RequeueAfter(Duration),
+    /// The key is retried with exponential backoff.
     Failed,
 }
 
-const FIRST_RETRY: Duration = Duration::from_millis(100);
-const LAST_RETRY: Duration = Duration::from_secs(30);
-
-/// The pause after so many failures in a row.
-fn retry_after(failures: u32) -> Duration {
-    backoff::exponential(FIRST_RETRY, LAST_RETRY, failures.saturating_sub(1))
-}
-
-/// Gives every marked key its turn, `concurrency` at a time, until `stop`. Turns that are under way are finished.
-pub async fn run<K, F, Fut>(due: Due<K>, concurrency: usize, stop: CancellationToken, turn: F)
-where
-    K: Clone + Eq + Hash + Ord,
-    F: Fn(K) -> Fut,
-    Fut: Future<Output = Turn>,
-{
-    run_ranked(due, concurrency, stop, |_| 0, turn).await;
-}
-
-/// The same, and the higher the rank of a key, the earlier is its turn; among equals the first that was marked is first.
-pub async fn run_ranked<K, R, F, Fut>(
-    due: Due<K>,
+/// Reconciles the keys of a queue, `concurrency` at a time, until `stop`. Running reconciles are then awaited.
+pub(crate) async fn process<K, Fut>(
+    queue: WorkQueue<K>,
     concurrency: usize,
-    stop: CancellationToken,
-    rank: R,
-    turn: F,
+    depth: &Gauge,
+    stop: &CancellationToken,
+    priority: impl Fn(&K) -> i32,
+    reconcile: impl Fn(K) -> Fut,
 ) where
-    K: Clone + Eq + Hash + Ord,
-    R: Fn(&K) -> i32,
-    F: Fn(K) -> Fut,
-    Fut: Future<Output = Turn>,
+    K: Clone + Hash + Ord,
+    Fut: Future<Output = ReconcileResult>,
 {
-    let mut waiting = BTreeSet::<(Order, K)>::new();
-    let mut place = HashMap::<K, Order>::new();
-    let mut number = 0_u64;
+    let mut waiting = BTreeSet::<(Position, K)>::new();
+    let mut positions = HashMap::<K, Position>::new();
+    let mut arrivals = 0_u64;
     let mut running = HashSet::<K>::new();
-    let mut later = Later::default();
+    let mut timers = RequeueTimers::default();
     let mut failures = HashMap::<K, u32>::new();
-    let mut turns = FuturesUnordered::new();
-    loop {
-        // Turns that find nothing to do wait for nothing, and ten thousand of them would keep a thread from all requests.
+    let mut reconciles = FuturesUnordered::new();
+    while !stop.is_cancelled() {
+        // Reconciles that find nothing to do never yield, and ten thousand of them would keep a thread from serving requests.
         tokio::task::consume_budget().await;
-        let mut admit = |key: K, can_wait: bool| {
-            if let Some(order) = place.get(&key) {
-                if can_wait || !order.1 {
+        let mut admit = |key: K, is_background: bool| {
+            if let Some(position) = positions.get(&key) {
+                if is_background || !position.1 {
                     return;
                 }
-                waiting.remove(&(*order, key.clone()));
+                waiting.remove(&(*position, key.clone()));
             }
-            number += 1;
-            let order = (Reverse(rank(&key)), can_wait, number);
-            place.insert(key.clone(), order);
-            waiting.insert((order, key));
+            arrivals += 1;
+            let position = (Reverse(priority(&key)), is_background, arrivals);
+            positions.insert(key.clone(), position);
+            waiting.insert((position, key));
         };
-        for (key, can_wait) in due.take_marked() {
-            admit(key, can_wait);
+        for (key, is_background) in queue.take_added() {
+            admit(key, is_background);
         }
         let now = Instant::now();
-        while let Some(key) = later.pop(now) {
+        while let Some(key) = timers.pop_expired(now) {
             admit(key, false);
         }
         let next = waiting
@@ -179,88 +159,79 @@ pub async fn run_ranked<K, R, F, Fut>(
             .take(concurrency.saturating_sub(running.len()))
             .cloned()
             .collect::<Vec<_>>();
-        for (order, key) in next {
-            waiting.remove(&(order, key.clone()));
-            place.remove(&key);
+        for (position, key) in next {
+            waiting.remove(&(position, key.clone()));
+            positions.remove(&key);
             running.insert(key.clone());
-            later.forget(&key);
-            // What is stored comes back after a restart: a fault that one object brings out must not end the work on all
-            // others. The panic itself is told by the process.
-            let future = AssertUnwindSafe(turn(key.clone())).catch_unwind();
-            turns.push(async move { (key, future.await.unwrap_or(Turn::Failed)) });
+            timers.cancel(&key);
+            reconciles.push(reconcile(key.clone()).map(|result| (key, result)));
         }
-        let wake = later.next();
+        depth.set(i64::try_from(waiting.len()).unwrap_or(i64::MAX));
         tokio::select! {
-            () = stop.cancelled() => break,
-            () = due.wait() => {}
-            () = sleep_until(wake) => {}
-            Some((key, outcome)) = turns.next(), if !turns.is_empty() => {
+            () = stop.cancelled() => {}
+            () = queue.wait() => {}
+            () = sleep_until(timers.next()) => {}
+            Some((key, result)) = reconciles.next(), if !reconciles.is_empty() => {
                 running.remove(&key);
-                match outcome {
-                    Turn::Done => {
-                        failures.remove(&key);
-                    }
-                    Turn::Again(after) => {
-                        failures.remove(&key);
-                        later.set(key, Instant::now() + after.min(LONGEST));
-                    }
-                    Turn::Failed => {
-                        let count = failures.entry(key.clone()).or_default();
-                        *count = count.saturating_add(1);
-                        let after = retry_after(*count);
-                        later.set(key, Instant::now() + after);
+                let earlier_failures = failures.remove(&key).unwrap_or(0);
+                match result {
+                    ReconcileResult::Done => {}
+                    ReconcileResult::RequeueAfter(delay) => timers.set(key, delay.min(MAX_REQUEUE)),
+                    ReconcileResult::Failed => {
+                        failures.insert(key.clone(), earlier_failures.saturating_add(1));
+                        timers.set(key, backoff::exponential(FIRST_RETRY, MAX_RETRY, earlier_failures));
                     }
                 }
             }
         }
     }
-    while turns.next().await.is_some() {}
+    while reconciles.next().await.is_some() {}
 }
 
-/// Keys that are to be looked at again, each once: the turn that comes before that time decides anew.
-struct Later<K> {
+/// At most one timer per key. A reconcile that starts before the timer expires cancels it.
+struct RequeueTimers<K> {
     order: BTreeSet<(Instant, K)>,
-    times: HashMap<K, Instant>,
+    deadlines: HashMap<K, Instant>,
 }
 
-impl<K> Default for Later<K> {
+impl<K> Default for RequeueTimers<K> {
     fn default() -> Self {
         Self {
             order: BTreeSet::new(),
-            times: HashMap::new(),
+            deadlines: HashMap::new(),
         }
     }
 }
 
-impl<K: Clone + Eq + Hash + Ord> Later<K> {
-    fn set(&mut self, key: K, at: Instant) {
-        self.forget(&key);
-        self.times.insert(key.clone(), at);
-        self.order.insert((at, key));
+impl<K: Clone + Hash + Ord> RequeueTimers<K> {
+    fn set(&mut self, key: K, delay: Duration) {
+        self.cancel(&key);
+        let deadline = Instant::now() + delay;
+        self.deadlines.insert(key.clone(), deadline);
+        self.order.insert((deadline, key));
     }
 
-    fn forget(&mut self, key: &K) {
-        if let Some(at) = self.times.remove(key) {
-            self.order.remove(&(at, key.clone()));
+    fn cancel(&mut self, key: &K) {
+        if let Some(deadline) = self.deadlines.remove(key) {
+            self.order.remove(&(deadline, key.clone()));
         }
     }
 
     fn next(&self) -> Option<Instant> {
-        self.order.first().map(|(at, _)| *at)
+        self.order.first().map(|(deadline, _)| *deadline)
     }
 
-    /// A key whose time has come.
-    fn pop(&mut self, now: Instant) -> Option<K> {
-        self.next().filter(|at| *at <= now)?;
+    fn pop_expired(&mut self, now: Instant) -> Option<K> {
+        self.next().filter(|deadline| *deadline <= now)?;
         let (_, key) = self.order.pop_first()?;
-        self.times.remove(&key);
+        self.deadlines.remove(&key);
         Some(key)
     }
 }
 
-async fn sleep_until(at: Option<Instant>) {
-    match at {
-        Some(at) => tokio::time::sleep_until(at).await,
+async fn sleep_until(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => tokio::time::sleep_until(deadline).await,
         None => std::future::pending().await,
     }
 }
@@ -269,25 +240,35 @@ async fn sleep_until(at: Option<Instant>) {
 mod tests {
     use super::*;
 
-    #[test]
-    fn retries_back_off_to_a_bound() {
-        assert_eq!(retry_after(1), Duration::from_millis(100));
-        assert_eq!(retry_after(2), Duration::from_millis(200));
-        assert_eq!(retry_after(60), LAST_RETRY);
+    async fn run<K: Clone + Hash + Ord, Fut: Future<Output = ReconcileResult>>(
+        queue: WorkQueue<K>,
+        concurrency: usize,
+        stop: CancellationToken,
+        reconcile: impl Fn(K) -> Fut,
+    ) {
+        process(
+            queue,
+            concurrency,
+            &Gauge::default(),
+            &stop,
+            |_| 0,
+            reconcile,
+        )
+        .await;
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_key_marked_often_has_one_turn_at_a_time() {
-        let due = Due::<u32>::default();
+        let queue = WorkQueue::<u32>::default();
         let stop = CancellationToken::new();
         let state = Arc::new(Mutex::new((0_u32, 0_u32, 0_u32)));
         let seen = Arc::clone(&state);
-        let again = due.clone();
+        let again = queue.clone();
         let ended = stop.clone();
         for _ in 0..5 {
-            due.mark(1);
+            queue.add(1);
         }
-        run(due, 8, stop, move |key| {
+        run(queue, 8, stop, move |key| {
             let (seen, again, ended) = (Arc::clone(&seen), again.clone(), ended.clone());
             async move {
                 {
@@ -297,13 +278,13 @@ mod tests {
                     seen.2 = seen.2.max(seen.1);
                 }
                 if seen.lock().0 == 1 {
-                    again.mark(key);
+                    again.add(key);
                 } else {
                     ended.cancel();
                 }
                 tokio::time::sleep(Duration::from_secs(1)).await;
                 seen.lock().1 -= 1;
-                Turn::Done
+                ReconcileResult::Done
             }
         })
         .await;
@@ -313,15 +294,17 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_higher_rank_has_its_turn_first() {
-        let due = Due::<i32>::default();
+        let queue = WorkQueue::<i32>::default();
         let stop = CancellationToken::new();
         let turns = Arc::new(Mutex::new(Vec::new()));
         let (seen, ended) = (Arc::clone(&turns), stop.clone());
-        due.mark_all([1, 12, 5, 17]);
-        let running = run_ranked(
-            due,
+        queue.add_all([1, 12, 5, 17]);
+        let depth = Gauge::default();
+        let running = process(
+            queue,
             1,
-            stop,
+            &depth,
+            &stop,
             |key| key % 10,
             move |key| {
                 let mut turns = seen.lock();
@@ -329,7 +312,7 @@ mod tests {
                 if turns.len() == 4 {
                     ended.cancel();
                 }
-                std::future::ready(Turn::Done)
+                std::future::ready(ReconcileResult::Done)
             },
         );
         running.await;
@@ -339,21 +322,21 @@ mod tests {
     /// 5978, 5087 of the reference: after a restart a new workload waited for twenty minutes, behind everything that was there.
     #[tokio::test(start_paused = true)]
     async fn what_was_just_changed_does_not_wait_for_everything() {
-        let due = Due::<u32>::default();
+        let queue = WorkQueue::<u32>::default();
         let stop = CancellationToken::new();
         let turns = Arc::new(Mutex::new(Vec::new()));
-        due.mark_later(0..1000);
-        let (seen, ended, more) = (Arc::clone(&turns), stop.clone(), due.clone());
-        run(due, 1, stop, move |key| {
+        queue.add_background(0..1000);
+        let (seen, ended, more) = (Arc::clone(&turns), stop.clone(), queue.clone());
+        run(queue, 1, stop, move |key| {
             let mut turns = seen.lock();
             turns.push(key);
             match turns.len() {
                 // One that is new, and one that waits already.
-                3 => more.mark_all([5000, 999]),
+                3 => more.add_all([5000, 999]),
                 6 => ended.cancel(),
                 _ => {}
             }
-            std::future::ready(Turn::Done)
+            std::future::ready(ReconcileResult::Done)
         })
         .await;
         let mut next = turns.lock()[3..5].to_vec();
@@ -364,19 +347,19 @@ mod tests {
     /// Regression: every mark in between left one more timer behind, and each of them went on for ever.
     #[tokio::test(start_paused = true)]
     async fn a_key_that_is_marked_in_between_has_one_timer() {
-        let due = Due::<u32>::default();
+        let queue = WorkQueue::<u32>::default();
         let stop = CancellationToken::new();
         let count = Arc::new(Mutex::new(0_u32));
-        let (counted, marks, ended) = (Arc::clone(&count), due.clone(), stop.clone());
-        due.mark(1);
-        let running = run(due, 2, stop, move |_| {
+        let (counted, marks, ended) = (Arc::clone(&count), queue.clone(), stop.clone());
+        queue.add(1);
+        let running = run(queue, 2, stop, move |_| {
             *counted.lock() += 1;
-            async { Turn::Again(Duration::from_secs(10)) }
+            async { ReconcileResult::RequeueAfter(Duration::from_secs(10)) }
         });
         let script = async move {
             for _ in 0..5 {
                 tokio::time::sleep(Duration::from_secs(1)).await;
-                marks.mark(1);
+                marks.add(1);
             }
             tokio::time::sleep(Duration::from_secs(100)).await;
             ended.cancel();
@@ -390,38 +373,38 @@ mod tests {
     /// Regression: a toleration of `i64::MAX` seconds ended the controller with a panic.
     #[tokio::test(start_paused = true)]
     async fn a_turn_in_a_million_years_comes_tomorrow() {
-        let due = Due::<u32>::default();
+        let queue = WorkQueue::<u32>::default();
         let stop = CancellationToken::new();
-        due.mark(7);
+        queue.add(7);
         let (count, ended) = (Mutex::new(0), stop.clone());
         let began = Instant::now();
-        run(due, 1, stop, |_| {
+        run(queue, 1, stop, |_| {
             *count.lock() += 1;
             if *count.lock() == 2 {
                 ended.cancel();
             }
-            std::future::ready(Turn::Again(Duration::MAX))
+            std::future::ready(ReconcileResult::RequeueAfter(Duration::MAX))
         })
         .await;
-        assert_eq!(began.elapsed(), LONGEST);
+        assert_eq!(began.elapsed(), MAX_REQUEUE);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_failed_turn_comes_again() {
-        let due = Due::<u32>::default();
+        let queue = WorkQueue::<u32>::default();
         let stop = CancellationToken::new();
         let count = Arc::new(Mutex::new(0));
         let (counted, ended) = (Arc::clone(&count), stop.clone());
-        due.mark(7);
+        queue.add(7);
         let began = Instant::now();
-        run(due, 2, stop, move |_| {
+        run(queue, 2, stop, move |_| {
             let (counted, ended) = (Arc::clone(&counted), ended.clone());
             async move {
                 *counted.lock() += 1;
                 if *counted.lock() == 4 {
                     ended.cancel();
                 }
-                Turn::Failed
+                ReconcileResult::Failed
             }
         })
         .await;
@@ -429,29 +412,19 @@ mod tests {
         assert_eq!(began.elapsed(), Duration::from_millis(700));
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_turn_that_panics_is_one_that_failed() {
-        let (due, stop, turns) = (Due::default(), CancellationToken::new(), Mutex::new(0));
-        due.mark(());
-        run(due, 1, stop.clone(), async |()| {
-            *turns.lock() += 1;
-            assert!(*turns.lock() > 1, "the first one panics");
-            stop.cancel();
-            Turn::Done
-        })
-        .await;
-        assert_eq!(*turns.lock(), 2);
-    }
-
     #[tokio::test]
     async fn turns_that_wait_for_nothing_let_other_tasks_run() {
-        let (due, stop, turns) = (Due::default(), CancellationToken::new(), Mutex::new(0));
-        due.mark_all(0..10_000);
+        let (queue, stop, turns) = (
+            WorkQueue::default(),
+            CancellationToken::new(),
+            Mutex::new(0),
+        );
+        queue.add_all(0..10_000);
         let other = stop.clone();
         tokio::spawn(async move { other.cancel() });
-        run(due, 1, stop, async |_| {
+        run(queue, 1, stop, async |_| {
             *turns.lock() += 1;
-            Turn::Done
+            ReconcileResult::Done
         })
         .await;
         assert!(*turns.lock() < 1000);

@@ -17,7 +17,7 @@ use evenkeel_placement::{
     fleet::{Apis, ClusterView},
     topology::Topology,
 };
-use evenkeel_runtime::queue::Due;
+use evenkeel_runtime::{Informer, Runtime, WorkQueue};
 use evenkeel_shared::{
     cluster::{
         ApiEnablement, Cluster, ClusterSpec, ClusterStatus, ResourceModel, ResourceSummary,
@@ -25,13 +25,12 @@ use evenkeel_shared::{
     },
     well_known,
 };
-use evenkeel_store::{EventKind, Object, Resource, Scope, Store};
+use evenkeel_store::{Event, EventKind, Object, Resource};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta, Time};
 use parking_lot::{Mutex, RwLock};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::{sync::watch, time::Instant};
-use tokio_util::sync::CancellationToken;
 
 use crate::controllers::cluster_health::{
     evaluate::{Mode, Ready},
@@ -119,8 +118,7 @@ pub struct Fleet {
     census: Mutex<Option<(usize, usize)>>,
     /// Counts what may have brought room, changed with the clusters themselves.
     changes: AtomicU64,
-    subscribers: Mutex<Vec<Due<Arc<str>>>>,
-    synced: watch::Sender<bool>,
+    subscribers: Mutex<Vec<WorkQueue<Arc<str>>>>,
     /// When clusters turned Ready, of those for which that was seen.
     turned: Mutex<HashMap<Arc<str>, Instant>>,
     /// Counts changes of what clusters have room for, and of nothing else of them.
@@ -193,70 +191,33 @@ impl Fleet {
         self.reported.lock().get(name).map(Instant::elapsed)
     }
 
-    /// Whether the store's clusters have been read.
-    pub fn is_synced(&self) -> bool {
-        *self.synced.borrow()
-    }
-
-    /// Until the store's clusters have been read.
-    pub async fn synced(&self) {
-        // The sender lives as long as this; it cannot be gone.
-        let _ = self.synced.subscribe().wait_for(|synced| *synced).await;
-    }
-
     /// The names of clusters that change from now on, and of all that are there.
-    pub fn subscribe(&self) -> Due<Arc<str>> {
-        let due = Due::default();
+    pub fn subscribe(&self) -> WorkQueue<Arc<str>> {
+        let queue = WorkQueue::default();
         let mut subscribers = self.subscribers.lock();
-        due.mark_all(self.clusters.read().keys().cloned());
+        queue.add_all(self.clusters.read().keys().cloned());
         // Controllers come and go with the leadership.
         subscribers.retain(|subscriber| !subscriber.is_abandoned());
-        subscribers.push(due.clone());
-        due
+        subscribers.push(queue.clone());
+        queue
     }
 
-    /// Follows the store until `stop`.
-    pub async fn run(&self, store: Store, stop: CancellationToken) {
-        loop {
-            let (listing, mut events) = store.list_and_watch(&Scope::all(resource()));
-            self.replace(&listing.objects);
-            self.synced.send_replace(true);
-            loop {
-                tokio::select! {
-                    () = stop.cancelled() => return,
-                    event = events.next() => match event {
-                        None => return,
-                        Some(Ok(event)) => match event.kind {
-                            EventKind::Deleted => self.remove(event.object.key.name()),
-                            EventKind::Added | EventKind::Modified => self.put(&event.object),
-                        },
-                        // Too slow for a storm of changes: what counts is what is there now.
-                        Some(Err(_)) => break,
-                    },
-                }
-            }
-        }
+    /// Loads the stored clusters, and keeps the cache current until the runtime stops.
+    pub fn start(self: &Arc<Self>, runtime: &Runtime) {
+        let mut informer = Informer::new(&runtime.store, resource());
+        self.load(&informer.take_initial_events());
+        let fleet = Arc::clone(self);
+        runtime.spawn_task(informer.run(move |event| match event.kind {
+            EventKind::Deleted => fleet.remove(event.object.key.name()),
+            EventKind::Added | EventKind::Modified => fleet.put(&event.object),
+        }));
     }
 
-    fn replace(&self, objects: &[Arc<Object>]) {
-        let present = objects
-            .iter()
-            .map(|object| object.key.name())
-            .collect::<std::collections::HashSet<_>>();
-        let gone = self
-            .clusters
-            .read()
-            .keys()
-            .filter(|name| !present.contains(name.as_ref()))
-            .cloned()
-            .collect::<Vec<_>>();
-        for name in gone {
-            self.remove(&name);
-        }
+    fn load(&self, objects: &[Event]) {
         // Nothing is decided before all are read: a large fleet gets all processors for it.
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let mut shares = objects.chunks(objects.len().div_ceil(processors).max(LEAST_SHARE));
-        let read = |share: &[Arc<Object>]| share.iter().for_each(|object| self.put(object));
+        let read = |share: &[Event]| share.iter().for_each(|event| self.put(&event.object));
         std::thread::scope(|threads| {
             let own = shares.next().unwrap_or_default();
             for share in shares {
@@ -358,7 +319,7 @@ impl Fleet {
 
     fn tell(&self, name: &Arc<str>) {
         for subscriber in self.subscribers.lock().iter() {
-            subscriber.mark(Arc::clone(name));
+            subscriber.add(Arc::clone(name));
         }
     }
 

@@ -5,12 +5,11 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_hosted::cells::{self, cells};
 use evenkeel_placement::topology::{Cell, Topology};
+use evenkeel_runtime::Runtime;
 use evenkeel_shared::{hosted::Provider, topology::ClusterTopologySpec};
-use evenkeel_store::{Key, Object, Resource, Scope, Store};
+use evenkeel_store::{Key, Object, Resource, Store};
 use serde::Deserialize;
 use serde_json::Value;
-use tokio::sync::oneshot;
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::fleet::Fleet;
 
@@ -27,22 +26,17 @@ fn hosted() -> Resource {
 
 /// Keeps the fleet's topologies as the store has them, until `stop`. Returns when what is there has been read: what is
 /// placed before that would not know the nodes.
-pub async fn follow(
-    store: &Store,
-    fleet: &Arc<Fleet>,
-    tasks: &TaskTracker,
-    stop: &CancellationToken,
-) {
+pub async fn start(runtime: &Runtime, fleet: &Arc<Fleet>) {
     for resource in [reported(), hosted()] {
         let topologies = Topologies {
-            store: store.clone(),
+            store: runtime.store.clone(),
             fleet: Arc::clone(fleet),
         };
-        let (read, is_read) = oneshot::channel();
-        let stop = stop.clone();
-        tasks.spawn(async move { topologies.run(resource, read, stop).await });
-        // It reads before it waits for anything; if it was stopped, so is whoever asks.
-        let _ = is_read.await;
+        runtime
+            .watch(resource, move |event| {
+                topologies.look(event.object.key.name())
+            })
+            .await;
     }
 }
 
@@ -52,37 +46,6 @@ struct Topologies {
 }
 
 impl Topologies {
-    async fn run(&self, resource: Resource, read: oneshot::Sender<()>, stop: CancellationToken) {
-        let scope = Scope::all(resource);
-        let mut read = Some(read);
-        loop {
-            let (listing, mut events) = self.store.list_and_watch(&scope);
-            for object in &listing.objects {
-                self.look(object.key.name());
-            }
-            drop(listing);
-            if let Some(read) = read.take() {
-                let _ = read.send(());
-            } else {
-                // What was deleted while events were lost is not in the list.
-                for name in self.fleet.names() {
-                    self.look(&name);
-                }
-            }
-            loop {
-                let event = tokio::select! {
-                    () = stop.cancelled() => return,
-                    event = events.next() => event,
-                };
-                match event {
-                    None => return,
-                    Some(Err(_)) => break,
-                    Some(Ok(event)) => self.look(event.object.key.name()),
-                }
-            }
-        }
-    }
-
     /// Takes over what the store says of a cluster now.
     fn look(&self, name: &str) {
         let read = |resource| self.store.get(&Key::new(resource, None, name));

@@ -6,12 +6,11 @@ use evenkeel_api::{
     kind::Kind,
     loopback::{Client, Preconditions},
 };
-use evenkeel_store::{ListQuery, Object, Scope, Store};
+use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
+use evenkeel_store::{ListQuery, Object, Scope};
 use futures::StreamExt;
 use jiff::{SignedDuration, Timestamp};
 use serde::Deserialize;
-use tokio::time::MissedTickBehavior;
-use tokio_util::sync::CancellationToken;
 
 use crate::clock;
 
@@ -20,25 +19,36 @@ const PERIOD: Duration = Duration::from_mins(5);
 /// Deletions that are under way at a time.
 const CONCURRENCY: usize = 32;
 
-/// Forgets old events until `stop`.
-pub async fn run(store: Store, client: Client, events: Arc<Kind>, stop: CancellationToken) {
-    let mut ticks = tokio::time::interval(PERIOD);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            _ = ticks.tick() => {}
-        }
+/// Deletes expired events periodically.
+pub struct Controller {
+    pub client: Client,
+    pub events: Arc<Kind>,
+}
+
+impl evenkeel_runtime::Controller for Controller {
+    type Key = ();
+    const NAME: &'static str = "event_ttl";
+    const CONCURRENCY: usize = 1;
+    const CANCEL_ON_STOP: bool = true;
+
+    async fn start(self: &Arc<Self>, _: &Runtime) -> WorkQueue<Self::Key> {
+        let queue = WorkQueue::default();
+        queue.add(());
+        queue
+    }
+
+    async fn reconcile(&self, (): ()) -> ReconcileResult {
+        let Self { client, events } = self;
+        let store = client.server().store();
         let now = clock::now();
         let old = |object: &Object| {
             last_seen(&object.json).is_some_and(|seen| now.duration_since(seen) > LIFE)
         };
         let Ok(listing) = store.list(&Scope::all(events.resource()), &ListQuery::default(), &old)
         else {
-            continue;
+            return ReconcileResult::Failed;
         };
         let deletions = listing.objects.into_iter().map(|object| {
-            let (client, events) = (&client, &events);
             async move {
                 let (namespace, name) = (object.key.namespace(), object.key.name());
                 // One that was counted up in the meantime stays.
@@ -52,10 +62,8 @@ pub async fn run(store: Store, client: Client, events: Arc<Kind>, stop: Cancella
             }
         });
         let deletions = futures::stream::iter(deletions).buffer_unordered(CONCURRENCY);
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = deletions.for_each(|()| std::future::ready(())) => {}
-        }
+        deletions.for_each(|()| std::future::ready(())).await;
+        ReconcileResult::RequeueAfter(PERIOD)
     }
 }
 

@@ -7,10 +7,7 @@ use evenkeel_api::{
     loopback::{Client, Preconditions},
     status::Failure,
 };
-use evenkeel_runtime::{
-    queue,
-    queue::{Due, Turn},
-};
+use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{
     binding::ResourceBinding,
     condition, names,
@@ -18,10 +15,9 @@ use evenkeel_shared::{
         ObservedWorkload, RebalanceResult, RebalancedWorkload, RebalancerStatus, WorkloadRebalancer,
     },
 };
-use evenkeel_store::{Key, Scope, Store};
+use evenkeel_store::{Key, Store};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use tokio_util::sync::CancellationToken;
 
 use crate::clock;
 
@@ -94,6 +90,38 @@ fn stays(request: &WorkloadRebalancer, now: Timestamp) -> Option<Duration> {
     Some(Duration::from_secs(u64::try_from(left).unwrap_or(0)))
 }
 
+impl evenkeel_runtime::Controller for Controller {
+    type Key = Key;
+    const NAME: &'static str = "rebalancer";
+    const CONCURRENCY: usize = CONCURRENCY;
+
+    async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<Self::Key> {
+        let queue = WorkQueue::default();
+        let changes = queue.clone();
+        runtime
+            .watch(self.requests.resource(), move |event| {
+                changes.add(event.object.key.clone())
+            })
+            .await;
+        queue
+    }
+
+    async fn reconcile(&self, key: Key) -> ReconcileResult {
+        match self.see_to(&key).await {
+            Ok(None) => ReconcileResult::Done,
+            Ok(Some(after)) => ReconcileResult::RequeueAfter(after),
+            // Somebody else was faster, and marked it again.
+            Err(failure) if failure.reason == "Conflict" => {
+                ReconcileResult::RequeueAfter(Duration::from_millis(50))
+            }
+            Err(failure) => {
+                tracing::warn!(request = key.name(), error = %failure.message, "cannot rebalance");
+                ReconcileResult::Failed
+            }
+        }
+    }
+}
+
 impl Controller {
     /// # Errors
     /// The name of a kind that is not served.
@@ -107,48 +135,6 @@ impl Controller {
             bindings: find("work.karmada.io", "ResourceBinding")?,
             cluster_bindings: find("work.karmada.io", "ClusterResourceBinding")?,
         })
-    }
-
-    /// Until `stop`.
-    pub async fn run(&self, stop: CancellationToken) {
-        let due = Due::<Key>::default();
-        tokio::join!(
-            self.follow(&due, &stop),
-            queue::run(due.clone(), CONCURRENCY, stop.clone(), |key| self.turn(key)),
-        );
-    }
-
-    async fn follow(&self, due: &Due<Key>, stop: &CancellationToken) {
-        loop {
-            let scope = Scope::all(self.requests.resource());
-            let (listing, mut events) = self.store.list_and_watch(&scope);
-            due.mark_all(listing.objects.iter().map(|object| object.key.clone()));
-            drop(listing);
-            loop {
-                let event = tokio::select! {
-                    () = stop.cancelled() => return,
-                    event = events.next() => event,
-                };
-                match event {
-                    None => return,
-                    Some(Ok(event)) => due.mark(event.object.key.clone()),
-                    Some(Err(_)) => break,
-                }
-            }
-        }
-    }
-
-    async fn turn(&self, key: Key) -> Turn {
-        match self.see_to(&key).await {
-            Ok(None) => Turn::Done,
-            Ok(Some(after)) => Turn::Again(after),
-            // Somebody else was faster, and marked it again.
-            Err(failure) if failure.reason == "Conflict" => Turn::Again(Duration::from_millis(50)),
-            Err(failure) => {
-                tracing::warn!(request = key.name(), error = %failure.message, "cannot rebalance");
-                Turn::Failed
-            }
-        }
     }
 
     async fn see_to(&self, key: &Key) -> Result<Option<Duration>, Failure> {

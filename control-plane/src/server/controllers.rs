@@ -34,7 +34,7 @@ use crate::{
         hosted::setup::{Hosting, Shown as HostedFigures},
         inventory,
         propagation::{
-            Controller as Propagation, eviction_gate::Guard,
+            Controller as Propagation, Standby, eviction_gate::Guard,
             eviction_metrics::Metrics as FailoverMetrics, metrics::Metrics as PlacementMetrics,
         },
         push::prober::{Metrics as PushMetrics, Prober},
@@ -125,13 +125,11 @@ impl Parts {
         controllers: &TaskTracker,
         stop: &CancellationToken,
     ) -> Result<(), ServeError> {
-        controllers.spawn({
-            let (fleet, store, stop) = (Arc::clone(&self.fleet), self.store.clone(), stop.clone());
-            async move { fleet.run(store, stop).await }
-        });
-        self.fleet.synced().await;
-        topology::follow(&self.store, &self.fleet, controllers, stop).await;
-        inventory::setup::serve(&self.store, &self.client, &self.registry, controllers, stop)
+        let runtime = self.server.runtime(controllers.clone(), stop.clone());
+        self.fleet.start(&runtime);
+        topology::start(&runtime, &self.fleet).await;
+        inventory::setup::serve(&runtime, &self.registry)
+            .await
             .map_err(ServeError::MissingKind)?;
         controllers.spawn({
             let (pki, stop) = (Arc::clone(&self.pki), stop.clone());
@@ -155,10 +153,10 @@ impl Parts {
             let looks_on = stop.child_token();
             match self.propagation(FailoverMetrics::default(), PlacementMetrics::default()) {
                 Err(error) => tracing::error!(%error, "cannot explain placements"),
-                Ok(propagation) => {
-                    let looks_on = looks_on.clone();
-                    tasks.spawn(async move { propagation.look_on(looks_on).await });
-                }
+                Ok(propagation) => self
+                    .server
+                    .runtime(tasks.clone(), looks_on.clone())
+                    .spawn(Standby(propagation)),
             }
             let leadership = tokio::select! {
                 () = stop.cancelled() => return,
@@ -206,6 +204,7 @@ impl Parts {
         stop: &CancellationToken,
     ) -> Result<(), ServeError> {
         self.client = self.client.leading(leader.clone());
+        let runtime = self.server.runtime(controllers.clone(), stop.clone());
         let kinds = Kinds::of(&self.registry.table()).map_err(ServeError::MissingKind)?;
         let events = self.kind("", "Event")?;
         let Figures {
@@ -233,9 +232,7 @@ impl Parts {
             agent_image: self.settings.agent_image.clone(),
             shown: hosted,
         };
-        hosting
-            .start(controllers, stop)
-            .map_err(ServeError::MissingKind)?;
+        hosting.start(&runtime).map_err(ServeError::MissingKind)?;
         system_namespaces::ensure(&self.client, &kinds.namespaces)
             .await
             .map_err(|failure| ServeError::Prerequisites(Box::new(failure)))?;
@@ -267,12 +264,14 @@ impl Parts {
             leader,
             stop.clone(),
         ));
-        controllers.spawn(event_ttl::run(
-            self.store.clone(),
-            self.client.clone(),
-            Arc::clone(&events),
-            stop.clone(),
-        ));
+        runtime.spawn(event_ttl::Controller {
+            client: self.client.clone(),
+            events: Arc::clone(&events),
+        });
+        runtime.spawn(system_namespaces::Controller {
+            client: self.client.clone(),
+            namespaces: Arc::clone(&kinds.namespaces),
+        });
 
         let monitor = Monitor {
             replica: Arc::clone(&self.replica),
@@ -300,10 +299,7 @@ impl Parts {
             self.settings.push,
             push,
         );
-        controllers.spawn({
-            let stop = stop.clone();
-            async move { prober.run(stop).await }
-        });
+        runtime.spawn(prober);
 
         let clusters = Clusters {
             store: self.store.clone(),
@@ -317,10 +313,7 @@ impl Parts {
             memory: parking_lot::Mutex::default(),
             policies: parking_lot::RwLock::default(),
         };
-        controllers.spawn({
-            let stop = stop.clone();
-            async move { clusters.run(stop).await }
-        });
+        runtime.spawn(clusters);
 
         let rebalancer = Rebalancer::new(
             self.store.clone(),
@@ -328,18 +321,17 @@ impl Parts {
             &self.registry.table(),
         );
         let rebalancer = rebalancer.map_err(ServeError::MissingKind)?;
-        controllers.spawn({
-            let stop = stop.clone();
-            async move { rebalancer.run(stop).await }
-        });
-        inventory::setup::start(&self.store, &self.client, &self.registry, controllers, stop)
-            .map_err(ServeError::MissingKind)?;
+        runtime.spawn(rebalancer);
+        let inventory = inventory::controller::Controller::new(
+            self.store.clone(),
+            self.client.clone(),
+            &self.registry.table(),
+            Arc::default(),
+        );
+        runtime.spawn(inventory.map_err(ServeError::MissingKind)?);
         let propagation = self.propagation(failover, placement)?;
         *ready.propagation.lock() = Some(Arc::clone(&propagation));
-        controllers.spawn({
-            let stop = stop.clone();
-            async move { propagation.run(stop).await }
-        });
+        runtime.spawn::<Propagation>(propagation);
         leads.set(1);
         Ok(())
     }

@@ -17,9 +17,8 @@ use evenkeel_propagation::{
         handover,
         limiter::{Limiter, brakes},
         observed::Returned,
-        rebalance,
     },
-    plan::{Action, Plan, Snapshot, plan},
+    plan::{Action, Plan, Snapshot, plan, rebalance},
 };
 use evenkeel_shared::{
     binding::ResourceBinding,

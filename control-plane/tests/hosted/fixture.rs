@@ -20,7 +20,7 @@ use jiff::Timestamp;
 use prometheus_client::registry;
 use serde_json::{Value, json};
 use tokio::{task::JoinHandle, time::Instant};
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::fake_cloud::Sky;
 
@@ -113,7 +113,9 @@ impl House {
         };
         let stop = CancellationToken::new();
         let ended = stop.clone();
-        let task = tokio::spawn(async move { controller.run(ended).await });
+        let runtime = self.client.server().runtime(TaskTracker::new(), ended);
+        runtime.spawn(controller);
+        let task = tokio::spawn(async move { runtime.join().await });
         self.running = Some((stop, task));
     }
 

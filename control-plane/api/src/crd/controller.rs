@@ -9,9 +9,13 @@ use std::{
     time::Duration,
 };
 
-use evenkeel_store::{Key, Resource, Scope, Watch};
+use evenkeel_runtime::{Controller, ReconcileResult, Runtime, WorkQueue};
+use evenkeel_store::{Key, Resource, Scope};
 use serde_json::Value;
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::{
+    sync::{CancellationToken, DropGuard},
+    task::TaskTracker,
+};
 
 use super::{FINALIZER, GROUP, KIND, PLURAL, is_true, items, names, serve, text};
 use crate::{
@@ -44,7 +48,33 @@ pub struct Definitions {
     kind: Arc<Kind>,
     /// By name of the definition.
     served: HashMap<String, Served>,
-    watch: Watch,
+}
+
+/// Reconciles all CRDs under one key, because their names can conflict with each other.
+struct CrdController(tokio::sync::Mutex<Definitions>);
+
+impl Controller for CrdController {
+    type Key = ();
+    const NAME: &'static str = "crd";
+    const CONCURRENCY: usize = 1;
+
+    async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<()> {
+        let queue = WorkQueue::default();
+        queue.add(());
+        let changes = queue.clone();
+        runtime
+            .watch(scope().resource, move |_| changes.add(()))
+            .await;
+        queue
+    }
+
+    async fn reconcile(&self, (): ()) -> ReconcileResult {
+        if self.0.lock().await.pass().await {
+            ReconcileResult::RequeueAfter(AGAIN)
+        } else {
+            ReconcileResult::Done
+        }
+    }
 }
 
 impl Definitions {
@@ -57,12 +87,10 @@ impl Definitions {
             ..UserInfo::default()
         };
         let client = Client::new(Arc::clone(server), Arc::new(user)).as_manager(MANAGER);
-        let (_, watch) = server.store().list_and_watch(&scope());
         let mut definitions = Self {
             client,
             kind,
             served: HashMap::new(),
-            watch,
         };
         for definition in definitions.all() {
             definitions.serve(&definition);
@@ -71,28 +99,13 @@ impl Definitions {
     }
 
     /// Follows the definitions until `stop`.
-    pub async fn run(mut self, stop: CancellationToken) {
-        loop {
-            let waits = self.pass().await;
-            let event = async {
-                if waits {
-                    tokio::time::timeout(AGAIN, self.watch.next()).await.ok()
-                } else {
-                    Some(self.watch.next().await)
-                }
-            };
-            let Some(event) = stop.run_until_cancelled(event).await else {
-                return;
-            };
-            match event {
-                // The store is closed.
-                Some(None) => return,
-                Some(Some(Err(_lagged))) => {
-                    (_, self.watch) = self.client.server().store().list_and_watch(&scope());
-                }
-                Some(Some(Ok(_))) | None => {}
-            }
-        }
+    pub async fn run(self, stop: CancellationToken) {
+        let runtime = self
+            .client
+            .server()
+            .runtime(TaskTracker::new(), stop.child_token());
+        runtime.spawn(CrdController(self.into()));
+        runtime.join().await;
     }
 
     /// The definitions, the oldest first.

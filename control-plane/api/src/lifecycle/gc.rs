@@ -10,16 +10,20 @@
 //! Owners are looked up in the store when it matters; only dependents are kept in mind.
 
 use std::{
-    collections::{HashMap, HashSet, VecDeque},
+    collections::{HashMap, HashSet},
+    future::poll_fn,
     sync::Arc,
+    time::Duration,
 };
 
+use evenkeel_runtime::{Controller, ReconcileResult, Runtime, WorkQueue};
 use evenkeel_store::{Key, Object};
 use http::StatusCode;
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::task::coop::consume_budget;
 
-use super::feed::{Change, Feed};
+use super::graph::Graph;
 use crate::{
     kind::{Kind, KindScope, Table},
     loopback::{Client, Preconditions},
@@ -34,189 +38,72 @@ use crate::{
     },
 };
 
-/// After so many objects of a long pass the feed is read. A fleet's renewals would overrun it meanwhile, and what is lost makes
-/// for another such pass.
-const BETWEEN_READINGS: usize = 256;
+/// The delay before an object is reconciled again after a failure.
+const RETRY: Duration = Duration::from_secs(1);
 
-/// Owners by uid, and by whom they are held.
-#[derive(Default)]
-struct Dependents {
-    by_owner: HashMap<String, HashSet<Key>>,
-    owners: HashMap<Key, Vec<String>>,
+/// The garbage collector.
+pub(super) struct Collector {
+    client: Client,
+    graph: Mutex<Graph>,
 }
 
-impl Dependents {
-    fn set(&mut self, key: &Key, owners: Vec<String>) {
-        self.remove(key);
-        if owners.is_empty() {
-            return;
-        }
-        for owner in &owners {
-            self.by_owner
-                .entry(owner.clone())
-                .or_default()
-                .insert(key.clone());
-        }
-        self.owners.insert(key.clone(), owners);
-    }
+impl Controller for Collector {
+    type Key = Key;
+    const NAME: &'static str = "garbage_collector";
+    const CONCURRENCY: usize = 1;
+    const CANCEL_ON_STOP: bool = true;
 
-    fn remove(&mut self, key: &Key) {
-        for owner in self.owners.remove(key).unwrap_or_default() {
-            if let Some(keys) = self.by_owner.get_mut(&owner) {
-                keys.remove(key);
-                if keys.is_empty() {
-                    self.by_owner.remove(&owner);
+    async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<Key> {
+        let mut kinds = self.client.server().registry().changes();
+        self.catch_up().await;
+        let this = Arc::clone(self);
+        runtime.spawn_task(async move {
+            loop {
+                tokio::select! {
+                    () = poll_fn(|cx| this.graph.lock().poll_change(cx)) => consume_budget().await,
+                    Ok(()) = kinds.changed() => this.graph.lock().watch_new_kinds(this.client.server()),
                 }
             }
+        });
+        self.graph.lock().queue.clone()
+    }
+
+    async fn reconcile(&self, key: Key) -> ReconcileResult {
+        match self.look_at(&key).await {
+            Err(error) if error.code != StatusCode::NOT_FOUND => {
+                tracing::debug!(error = error.message, "failed to collect garbage");
+                ReconcileResult::RequeueAfter(RETRY)
+            }
+            _ => ReconcileResult::Done,
         }
     }
-
-    fn of(&self, owner: &str) -> Vec<Key> {
-        self.by_owner
-            .get(owner)
-            .into_iter()
-            .flatten()
-            .cloned()
-            .collect()
-    }
-}
-
-pub(super) async fn run(client: Client) {
-    let mut collector = Collector {
-        feed: Feed::new(client.clone(), |_| true),
-        client,
-        dependents: Dependents::default(),
-        held: HashMap::new(),
-        queue: VecDeque::new(),
-        queued: HashSet::new(),
-        failed: Vec::new(),
-    };
-    loop {
-        collector.step().await;
-    }
-}
-
-struct Collector {
-    client: Client,
-    feed: Feed,
-    dependents: Dependents,
-    /// Owners that wait in the foreground, each under one dependent that blocks it: until that one changes, it waits
-    /// whatever the others do.
-    held: HashMap<Key, HashSet<Key>>,
-    queue: VecDeque<Key>,
-    queued: HashSet<Key>,
-    /// What did not work and is tried again when it is quiet.
-    failed: Vec<Key>,
 }
 
 impl Collector {
-    /// Takes in a change, and looks at what it concerns. Nothing is judged before everything was seen once: an owner
-    /// that was not seen yet would look gone.
-    async fn step(&mut self) {
-        let change = self.feed.next().await;
-        self.take_in(change);
-        if !self.feed.is_caught_up() {
-            return;
+    pub fn new(client: Client) -> Self {
+        Self {
+            client,
+            graph: Mutex::default(),
         }
-        for count in 1_usize.. {
-            if count % BETWEEN_READINGS == 0 {
-                self.catch_up().await;
-            }
-            let Some(key) = self.queue.pop_front() else {
-                return;
-            };
+    }
+
+    /// Brings the graph up to what reads of the store show now.
+    async fn catch_up(&self) {
+        self.graph.lock().fetch_backlog(self.client.server());
+        while self.graph.lock().apply_next() {
             consume_budget().await;
-            self.queued.remove(&key);
-            if let Err(failure) = self.look_at(&key).await
-                && failure.code != StatusCode::NOT_FOUND
-            {
-                tracing::debug!(?key, error = failure.message, "garbage collection");
-                self.failed.push(key);
-            }
         }
     }
 
-    fn take_in(&mut self, change: Change) {
-        match change {
-            Change::Present(object) => self.present(&object),
-            Change::Gone(object) => self.gone(&object),
-            Change::Lost => {
-                let mut keys = self.dependents.owners.keys().cloned().collect::<Vec<_>>();
-                keys.extend(std::mem::take(&mut self.held).into_values().flatten());
-                for key in keys {
-                    self.enqueue(key);
-                }
-            }
-            Change::Quiet => {
-                for key in std::mem::take(&mut self.failed) {
-                    self.enqueue(key);
-                }
-            }
-        }
-    }
-
-    async fn catch_up(&mut self) {
-        for change in self.feed.backlog() {
-            consume_budget().await;
-            self.take_in(change);
-        }
-    }
-
-    /// The dependents of an owner, with all that were written before it was read: the store is ahead of the feed.
-    async fn all_dependents(&mut self, owner: &str) -> Vec<Key> {
+    /// Returns the dependents of an owner, including all that were written before the owner was read.
+    async fn all_dependents(&self, owner: &str) -> Vec<Key> {
         self.catch_up().await;
-        self.dependents.of(owner)
+        self.graph.lock().dependents_of(owner)
     }
 
-    /// The owners that wait for this dependent are looked at again.
-    fn wake_owners(&mut self, dependent: &Key) {
-        for owner in self.held.remove(dependent).into_iter().flatten() {
-            self.enqueue(owner);
-        }
-    }
-
-    fn enqueue(&mut self, key: Key) {
-        if self.queued.insert(key.clone()) {
-            self.queue.push_back(key);
-        }
-    }
-
-    fn present(&mut self, object: &Object) {
-        self.wake_owners(&object.key);
-        let text = std::str::from_utf8(&object.json).unwrap_or_default();
-        let owned = text.contains("\"ownerReferences\"");
-        if !owned {
-            self.dependents.remove(&object.key);
-        }
-        let ending = text.contains("\"deletionTimestamp\"");
-        if !owned && !ending {
-            return;
-        }
-        let value: Value = serde_json::from_slice(&object.json).unwrap_or_default();
-        if owned {
-            let owners = meta::list(&value, "ownerReferences")
-                .iter()
-                .filter_map(|owner| owner["uid"].as_str().map(str::to_owned))
-                .collect();
-            self.dependents.set(&object.key, owners);
-        }
-        self.enqueue(object.key.clone());
-    }
-
-    fn gone(&mut self, object: &Object) {
-        self.wake_owners(&object.key);
-        self.dependents.remove(&object.key);
-        let value: Value = serde_json::from_slice(&object.json).unwrap_or_default();
-        for dependent in self.dependents.of(meta::uid(&value)) {
-            self.enqueue(dependent);
-        }
-    }
-
-    async fn look_at(&mut self, key: &Key) -> Result<(), Failure> {
+    async fn look_at(&self, key: &Key) -> Result<(), Failure> {
         let table = self.client.server().registry().table();
         let Some(object) = self.client.server().store().get(key) else {
-            // Its end may have been lost.
-            self.dependents.remove(key);
             return Ok(());
         };
         let Some(kind) = table.find_resource(&key.resource).cloned() else {
@@ -230,7 +117,7 @@ impl Collector {
     }
 
     /// An object that is being deleted, and may wait for its dependents.
-    async fn ending(&mut self, key: &Key, value: &Value) -> Result<(), Failure> {
+    async fn ending(&self, key: &Key, value: &Value) -> Result<(), Failure> {
         let finalizers = meta::finalizers(value);
         let uid = meta::uid(value);
         if finalizers.contains(&ORPHAN) {
@@ -244,17 +131,18 @@ impl Collector {
             let mut blocked = false;
             for dependent in self.all_dependents(uid).await {
                 consume_budget().await;
+                // The lock is taken before the read, so that no change of the dependent passes before the owner waits for it.
+                let mut graph = self.graph.lock();
                 let Some(object) = self.client.server().store().get(&dependent) else {
                     continue;
                 };
                 if !blocked && blocks(&object, uid) {
                     blocked = true;
-                    let owners = self.held.entry(dependent.clone()).or_default();
-                    owners.insert(key.clone());
+                    graph.wait_for(&dependent, key);
                 }
                 // One that is being deleted needs nothing more, and in a circle it would lead back here without end.
                 if !write::is_terminating(&object) {
-                    self.enqueue(dependent);
+                    graph.queue.add(dependent);
                 }
             }
             if !blocked {
@@ -266,7 +154,7 @@ impl Collector {
 
     /// An object that is owned: see whether its owners still are there.
     async fn owned(
-        &mut self,
+        &self,
         table: &Table,
         kind: &Arc<Kind>,
         key: &Key,

@@ -3,18 +3,18 @@
 //!
 //! Whoever assembles a server runs them, in one process of those that share a store.
 //!
-//! - [`feed`]: changes of all kinds in one stream
+//! - [`graph`]: the dependents of each owner, over all kinds
 //! - [`gc`]: garbage collection by owner references
 //! - [`namespace`]: namespace termination
 
-mod feed;
 mod gc;
+mod graph;
 mod namespace;
 
 use std::sync::Arc;
 
 use evenkeel_store::Fence;
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     auth::{MASTERS, UserInfo},
@@ -37,9 +37,8 @@ pub async fn run(server: Arc<Server>, leader: Option<Fence>, shutdown: Cancellat
             .as_manager(MANAGER)
             .leading(leader.clone())
     };
-    let garbage = gc::run(client("system:garbage-collector"));
-    let namespaces = namespace::run(client("system:namespace-controller"));
-    shutdown
-        .run_until_cancelled(futures::future::join(garbage, namespaces))
-        .await;
+    let runtime = server.runtime(TaskTracker::new(), shutdown.child_token());
+    runtime.spawn(gc::Collector::new(client("system:garbage-collector")));
+    runtime.spawn(namespace::Terminator(client("system:namespace-controller")));
+    runtime.join().await;
 }

@@ -3,13 +3,14 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
-use evenkeel_store::{Key, Scope};
+use evenkeel_runtime::{Controller, ReconcileResult, Runtime, WorkQueue};
+use evenkeel_store::{Event, EventKind, Key, Scope};
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use super::feed::{Change, Feed};
 use crate::{
     clock,
     kind::{Kind, KindScope, Storage},
@@ -27,46 +28,47 @@ use crate::{
 /// The finalizer of a namespace's spec that this controller takes away when nothing is left in it.
 const FINALIZER: &str = "kubernetes";
 
-pub(super) async fn run(client: Client) {
-    let Some(resource) = client.server().namespaces().cloned() else {
-        return;
-    };
-    let mut feed = Feed::new(client.clone(), |kind| {
-        kind.plural == "namespaces" && kind.group.is_empty()
-    });
-    let mut terminating: Vec<String> = Vec::new();
-    loop {
-        match feed.next().await {
-            Change::Present(object) if write::is_terminating(&object) => {
-                let name = object.key.name().to_owned();
-                if !terminating.contains(&name) {
-                    terminating.push(name);
+/// How often a namespace is checked while its content waits for finalizers.
+const RECHECK: Duration = Duration::from_secs(1);
+
+/// The namespace controller.
+pub(super) struct Terminator(pub Client);
+
+impl Controller for Terminator {
+    type Key = Key;
+    const NAME: &'static str = "namespace";
+    const CONCURRENCY: usize = 1;
+    const CANCEL_ON_STOP: bool = true;
+
+    async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<Key> {
+        let queue = WorkQueue::default();
+        if let Some(resource) = self.0.server().namespaces().cloned() {
+            let queue = queue.clone();
+            let enqueue = move |event: &Event| {
+                if event.kind != EventKind::Deleted && write::is_terminating(&event.object) {
+                    queue.add(event.object.key.clone());
                 }
-            }
-            Change::Gone(object) => {
-                terminating.retain(|name| name != object.key.name());
-                continue;
-            }
-            Change::Present(_) => continue,
-            Change::Lost | Change::Quiet => {}
+            };
+            runtime.watch(resource, enqueue).await;
         }
-        let table = client.server().registry().table();
-        let Some(kind) = table.find_resource(&resource).cloned() else {
-            continue;
+        queue
+    }
+
+    async fn reconcile(&self, key: Key) -> ReconcileResult {
+        let table = self.0.server().registry().table();
+        let Some(kind) = table.find_resource(&key.resource) else {
+            return ReconcileResult::Done;
         };
-        let mut left = Vec::new();
-        for name in std::mem::take(&mut terminating) {
-            match terminate(&client, &kind, &name).await {
-                Ok(true) => {}
-                Ok(false) => left.push(name),
-                Err(failure) if failure.code == StatusCode::NOT_FOUND => {}
-                Err(failure) => {
-                    tracing::warn!(namespace = name, error = failure.message, "termination");
-                    left.push(name);
-                }
-            }
+        match terminate(&self.0, kind, key.name()).await {
+            Ok(true) => return ReconcileResult::Done,
+            Ok(false) => {}
+            Err(error) if error.code == StatusCode::NOT_FOUND => return ReconcileResult::Done,
+            Err(error) => tracing::warn!(
+                error = error.message,
+                "failed to delete the content of a namespace"
+            ),
         }
-        terminating = left;
+        ReconcileResult::RequeueAfter(RECHECK)
     }
 }
 

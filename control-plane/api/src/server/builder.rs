@@ -52,6 +52,7 @@ impl ServerBuilder {
                     .map(str::to_owned)
                     .to_vec(),
                 routes: Vec::new(),
+                controller_metrics: evenkeel_runtime::Metrics::register(&mut metrics_registry),
                 metrics_registry: Arc::new(Mutex::new(metrics_registry)),
                 metrics,
                 discovery: discovery::Cache::default(),

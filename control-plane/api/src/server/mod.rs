@@ -31,6 +31,7 @@ pub mod version;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use evenkeel_runtime::Runtime;
 use evenkeel_store::{Resource, Store};
 use futures::future::BoxFuture;
 use http::{Response, request::Parts};
@@ -38,7 +39,7 @@ use parking_lot::Mutex;
 pub use priority::{Lane, LaneOf};
 use prometheus_client::registry::Registry as MetricsRegistry;
 use tokio::sync::Semaphore;
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub use self::{builder::ServerBuilder, limits::Limits, version::VersionInfo};
 use crate::{
@@ -82,6 +83,7 @@ pub struct Server {
     routes: Vec<(String, Arc<dyn Route>)>,
     metrics_registry: Arc<Mutex<MetricsRegistry>>,
     metrics: metrics::Metrics,
+    controller_metrics: evenkeel_runtime::Metrics,
     discovery: discovery::Cache,
     openapi: crate::openapi::cache::Cache,
     /// Requests that are being handled, watches aside.
@@ -110,6 +112,16 @@ impl Server {
     /// The kinds that it serves.
     pub fn registry(&self) -> &Arc<Registry> {
         &self.registry
+    }
+
+    /// Returns a runtime for controllers over this server's store. Their metrics are served with the server's.
+    pub fn runtime(&self, tasks: TaskTracker, stop: CancellationToken) -> Runtime {
+        Runtime {
+            store: self.store().clone(),
+            metrics: self.controller_metrics.clone(),
+            tasks,
+            stop,
+        }
     }
 
     /// Where other parts of the process register their metrics, before it serves.

@@ -1,19 +1,18 @@
-//! All of failover for one binding: timers, tasks that end, tasks that are called off, tasks that begin.
+//! What happens to the workload in each cluster during a failover: evictions that begin, end, are cancelled or are held.
 
 use std::collections::BTreeMap;
 
 use evenkeel_placement::decision::Decision;
 use evenkeel_shared::{
-    binding::{GracefulEvictionTask, ResourceBinding, ResourceBindingSpec, TargetCluster},
+    binding::{GracefulEvictionTask, ResourceBinding, ResourceBindingSpec},
     policy::PurgeMode,
 };
 
 use super::{
-    Gate, PLACEMENT_PRODUCER, PLACEMENT_REASON, Rules, Situation, application, graceful_eviction,
+    PLACEMENT_PRODUCER, PLACEMENT_REASON, Rules, application, graceful_eviction,
     graceful_eviction::End,
     observed::Scene,
-    state_preservation, taint_eviction,
-    taint_eviction::{Due, Dues, purge_mode},
+    taint_eviction::{Due, purge_mode},
 };
 
 /// What happened to a copy.
@@ -87,78 +86,9 @@ pub struct Moved {
     pub gated: bool,
 }
 
-/// Decides on a binding, with what failover asks for. The binding is left as it is to be, but for its clusters: those of
-/// the decision.
-pub fn decide(
-    binding: &mut ResourceBinding,
-    scene: Scene<'_>,
-    situation: Situation,
-    place: impl Fn(&ResourceBinding) -> Decision,
-) -> Moved {
-    let rules = situation.rules;
-    let timers = if rules.enabled {
-        let timers = application::read(binding);
-        application::observe(&timers, &binding.spec, scene)
-    } else {
-        application::Timers::new()
-    };
-    application::write(binding, &timers);
-
-    let mut moves = ended(binding, scene, rules);
-    let tolerations = taint_eviction::tolerations(&binding.spec, rules);
-    for cluster in graceful_eviction::recovered(&binding.spec, scene, &tolerations, &timers, rules)
-    {
-        let mut trial = binding.clone();
-        graceful_eviction::call_off(&mut trial.spec, &cluster);
-        let has_it = place(&trial)
-            .clusters
-            .iter()
-            .any(|target| target.name == cluster);
-        if has_it {
-            let task = binding
-                .spec
-                .graceful_eviction_tasks
-                .iter()
-                .find(|task| task.from_cluster == cluster);
-            let (reason, message) = task.map_or_else(Default::default, |task| {
-                (task.reason.clone(), task.message.clone())
-            });
-            moves.push(Move {
-                cluster,
-                what: What::CalledOff,
-                reason,
-                message,
-            });
-            *binding = trial;
-        }
-    }
-
-    let mut dues = taint_eviction::by_taints(&binding.spec, scene, rules);
-    let applications = application::due(&timers, &binding.spec, scene);
-    if let Some(next) = applications.next {
-        dues.after(next);
-    }
-    let known = |dues: &Dues, due: &Due| dues.now.iter().any(|one| one.cluster == due.cluster);
-    for due in applications.now {
-        if !known(&dues, &due) {
-            dues.now.push(due);
-        }
-    }
-    let standing = place(binding);
-    let mut moved = begin(binding, standing, dues, scene, situation, &place);
-    moves.append(&mut moved.moves);
-    moved.moves = moves;
-    moved.stay_after_all(binding);
-    moved.new_before_old(binding, scene);
-    if let Some(next) = again(&binding.spec, scene, rules) {
-        moved.after(next);
-    }
-    moved
-}
-
 /// In how many seconds what is on the move may be over, whatever is heard until then: a task's time ends, or what a cluster
 /// reported can be believed.
-fn again(spec: &ResourceBindingSpec, scene: Scene<'_>, rules: Rules) -> Option<i64> {
+pub(crate) fn again(spec: &ResourceBindingSpec, scene: Scene<'_>, rules: Rules) -> Option<i64> {
     let waits = !spec.graceful_eviction_tasks.is_empty() || spec.failover.is_some();
     let tasks = spec.graceful_eviction_tasks.iter();
     let names = spec.clusters.iter().map(|target| &target.name);
@@ -186,7 +116,7 @@ pub fn finish(
 }
 
 /// Drops the tasks that are over.
-fn ended(binding: &mut ResourceBinding, scene: Scene<'_>, rules: Rules) -> Vec<Move> {
+pub(crate) fn ended(binding: &mut ResourceBinding, scene: Scene<'_>, rules: Rules) -> Vec<Move> {
     let over = graceful_eviction::settle(&mut binding.spec, scene, rules).into_iter();
     over.map(|(task, end)| Move {
         cluster: task.from_cluster,
@@ -195,86 +125,6 @@ fn ended(binding: &mut ResourceBinding, scene: Scene<'_>, rules: Rules) -> Vec<M
         message: task.message,
     })
     .collect()
-}
-
-/// Begins what is due, may begin, and can be taken over.
-fn begin(
-    binding: &mut ResourceBinding,
-    standing: Decision,
-    dues: Dues,
-    scene: Scene<'_>,
-    situation: Situation,
-    place: &impl Fn(&ResourceBinding) -> Decision,
-) -> Moved {
-    let mut moved = Moved::still(standing);
-    moved.next = dues.next;
-    if !situation.rules.enabled {
-        let asked = binding.spec.failover.is_some();
-        if asked || !dues.now.is_empty() {
-            let off = " Failover is switched off: nothing is moved away (--failover).";
-            moved.decision.message += off;
-        }
-        return moved;
-    }
-    let mut held = Vec::new();
-    let mut open = Vec::new();
-    for mut due in dues.now {
-        let shut = match situation.gate {
-            Gate::Open => false,
-            // A policy of taints may have marked them all for the same silence: who asks does not matter.
-            Gate::Braked => !scene.cluster(&due.cluster).is_some_and(|view| view.ready),
-            Gate::Settling | Gate::Slow => true,
-        };
-        if shut {
-            moved.gated = true;
-            if situation.gate == Gate::Braked {
-                held.push((due, "too many clusters are not Ready at once".to_owned()));
-            }
-            continue;
-        }
-        match state_preservation::state(&binding.spec, &due, scene) {
-            Ok(state) => due.state = state,
-            Err(error) => {
-                held.push((due, error.to_string()));
-                continue;
-            }
-        }
-        open.push(due);
-    }
-    let mut failed = None;
-    // Together, as a rule; one by one, if only some can be taken over.
-    match attempt(binding, &open, scene, place) {
-        Ok(trial) => moved.took(binding, trial, &open),
-        Err(_) => {
-            for due in open {
-                match attempt(binding, std::slice::from_ref(&due), scene, place) {
-                    Ok(trial) => moved.took(binding, trial, std::slice::from_ref(&due)),
-                    Err(Some(decision)) => {
-                        failed = Some(decision.reason);
-                        held.push((due, decision.message.trim_end_matches('.').to_owned()));
-                    }
-                    Err(None) => {
-                        let why = "no cluster is left that does not have it already";
-                        held.push((due, why.to_owned()));
-                    }
-                }
-            }
-        }
-    }
-    if let Some(reason) = failed {
-        moved.decision.scheduled = false;
-        moved.decision.reason = reason;
-    }
-    for (due, why) in held {
-        let Due {
-            cluster, message, ..
-        } = &due;
-        let said = format!(" It should leave {cluster} ({message}), and stays: {why}.");
-        moved.decision.message += &said;
-        let message = format!("{message}; it stays: {why}");
-        moved.moves.push(Move::of(&due, What::Held, message));
-    }
-    moved
 }
 
 impl Moved {
@@ -290,12 +140,12 @@ impl Moved {
     }
 
     /// Another look is due after so many seconds at the latest.
-    pub(super) fn after(&mut self, seconds: i64) {
+    pub(crate) fn after(&mut self, seconds: i64) {
         self.next = Some(self.next.map_or(seconds, |next| next.min(seconds)));
     }
 
     /// A copy that placement left by itself, and chooses again, was not to go.
-    fn stay_after_all(&mut self, binding: &mut ResourceBinding) {
+    pub(crate) fn stay_after_all(&mut self, binding: &mut ResourceBinding) {
         let clusters = &self.decision.clusters;
         let is_back = |task: &GracefulEvictionTask| {
             task.producer == PLACEMENT_PRODUCER
@@ -320,7 +170,7 @@ impl Moved {
     /// It does not matter how the old copy is doing: what is known of that may be out of date, and then it was the last one.
     ///
     /// A policy that purges directly wants it the other way round: the old copy goes first, and new ones wait for that.
-    fn new_before_old(&mut self, binding: &mut ResourceBinding, scene: Scene<'_>) {
+    pub(crate) fn new_before_old(&mut self, binding: &mut ResourceBinding, scene: Scene<'_>) {
         let before = &binding.spec.clusters;
         let clusters = &self.decision.clusters;
         let had = |name: &str| before.iter().find(|target| target.name == name);
@@ -366,7 +216,7 @@ impl Moved {
         }
     }
 
-    fn took(
+    pub(crate) fn took(
         &mut self,
         binding: &mut ResourceBinding,
         (trial, decision): (ResourceBinding, Decision),
@@ -383,7 +233,7 @@ impl Moved {
 }
 
 impl Move {
-    fn of(due: &Due, what: What, message: String) -> Self {
+    pub(crate) fn of(due: &Due, what: What, message: String) -> Self {
         Self {
             cluster: due.cluster.clone(),
             what,
@@ -391,44 +241,4 @@ impl Move {
             message,
         }
     }
-}
-
-/// The binding and its decision without these copies, if what is left takes over all that they did. `Err(None)`: nothing
-/// would be gained.
-fn attempt(
-    binding: &ResourceBinding,
-    dues: &[Due],
-    scene: Scene<'_>,
-    place: &impl Fn(&ResourceBinding) -> Decision,
-) -> Result<(ResourceBinding, Decision), Option<Box<Decision>>> {
-    if dues.is_empty() {
-        return Err(None);
-    }
-    let mut trial = binding.clone();
-    for due in dues {
-        graceful_eviction::begin(&mut trial.spec, due, scene);
-    }
-    let decision = place(&trial);
-    let before = &binding.spec.clusters;
-    let total = |clusters: &[TargetCluster]| -> i64 {
-        clusters
-            .iter()
-            .map(|target| i64::from(target.replicas))
-            .sum()
-    };
-    let whole =
-        decision.scheduled || (total(before) > 0 && total(&decision.clusters) >= total(before));
-    if !whole || decision.clusters.is_empty() {
-        return Err(Some(Box::new(decision)));
-    }
-    let is_gain = |target: &TargetCluster| {
-        let had = before.iter().find(|had| had.name == target.name);
-        had.is_none_or(|had| had.replicas < target.replicas)
-    };
-    let is_worth_it =
-        dues.iter().all(|due| due.regardless) || decision.clusters.iter().any(is_gain);
-    if !is_worth_it {
-        return Err(None);
-    }
-    Ok((trial, decision))
 }

@@ -9,7 +9,7 @@
 //! - [`graceful_eviction`]: graceful eviction tasks: how they begin, end and are called off
 //! - [`state_preservation`]: what the new copy is told of the old one's state
 //! - [`eviction`]: all of it for one binding
-//! - [`rebalance`]: replicas that move for the sake of their spread
+//! - [`crate::plan::rebalance`]: replicas that move for the sake of their spread
 //! - [`handover`]: replicas that move between copies that stay
 //! - [`limiter`]: how many may begin at a time, and when none may
 //! - [`evenkeel_control_plane::controllers::propagation::eviction_metrics`]: the same in numbers
@@ -32,7 +32,6 @@ pub mod graceful_eviction;
 pub mod handover;
 pub mod limiter;
 pub mod observed;
-pub mod rebalance;
 pub mod state_preservation;
 pub mod taint_eviction;
 

@@ -37,7 +37,7 @@ pub struct Dues {
 }
 
 impl Dues {
-    pub(super) fn after(&mut self, seconds: i64) {
+    pub(crate) fn after(&mut self, seconds: i64) {
         self.next = Some(self.next.map_or(seconds, |next| next.min(seconds)));
     }
 }

@@ -1,69 +1,135 @@
 //! Chooses the clusters of a binding, with failover and rebalancing.
 
-use std::collections::BTreeSet;
-
 use evenkeel_placement::decision::{self, Decision, Tally, reason};
 use evenkeel_shared::{
     binding::{BindingPriority, ResourceBinding},
     names,
 };
-use jiff::Timestamp;
 
 use super::{
-    Priority, Snapshot,
+    Priority, Snapshot, evictions,
+    interpret::Interpreted,
+    rebalance,
+    rebalance::Memory,
     removal::{UNNEEDED_ANNOTATION, record_preserved},
-    scheduler::Question,
+    scheduler::Scheduler,
 };
 use crate::{
     binding,
     binding::Claim,
-    failover::{
-        eviction, eviction::Moved, observed::Scene, rebalance, rebalance::Memory, taint_eviction,
-    },
+    failover::{eviction, eviction::Moved, observed::Scene},
     jobs, lazy,
     template::Facts,
 };
 
-/// The binding as it is to be; `None`: there is to be none. `behind`: clusters whose Works are not as it is yet.
-pub(super) fn wanted(
-    snapshot: &Snapshot<'_>,
-    facts: &Facts,
-    standing: Option<&ResourceBinding>,
-    behind: &BTreeSet<String>,
-    now: Timestamp,
-) -> Option<(ResourceBinding, Moved)> {
+/// A binding with the scheduler's decision, before evictions are taken into account.
+pub struct Scheduled<'a> {
+    binding: ResourceBinding,
+    decision: Decision,
+    scene: Scene<'a>,
+    source: Source<'a>,
+}
+
+/// Where the clusters of a binding come from.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "one value lives on the stack during one plan"
+)]
+enum Source<'a> {
+    /// A policy claims the template.
+    Policy {
+        scheduler: Scheduler<'a>,
+        evictions: evictions::Observed,
+        rebalance: Memory,
+        placement_changed: bool,
+    },
+    /// The workload stays where it is.
+    Unchanged,
+    /// The template follows the workloads that depend on it.
+    Dependents,
+}
+
+/// A binding in its desired state, with the decision and the evictions that led to it.
+pub struct Placed {
+    pub binding: ResourceBinding,
+    pub(super) moved: Moved,
+}
+
+/// Builds the desired binding and chooses its clusters. Returns `None` if the template should have no binding.
+pub fn schedule<'a>(
+    snapshot: &'a Snapshot<'a>,
+    template: &'a Interpreted<'_>,
+) -> Option<Scheduled<'a>> {
+    let facts = template.facts().filter(|_| template.is_schedulable)?;
     let scene = Scene {
         works: &snapshot.works,
         fleet: snapshot.fleet,
         returned: &snapshot.returned,
-        behind,
+        behind: &template.outdated,
         generation: facts.generation,
-        now,
+        now: template.now,
     };
-    let is_kept = |binding: &&ResourceBinding| {
+    let current = snapshot.binding.as_ref();
+    let stays = current.filter(|binding| {
         binding::is_made_for(binding, facts)
             && (snapshot.unread.is_some() || binding::is_placed(binding))
-    };
-    let (mut binding, moved) = match (&snapshot.claim, standing.filter(is_kept)) {
-        (Some(_), Some(standing)) if snapshot.template.is_some_and(jobs::is_finished) => {
-            kept(snapshot, facts, standing, scene)
-        }
-        (Some(claim), _) => placed(snapshot, facts, claim, standing, scene),
-        (None, Some(standing)) => kept(snapshot, facts, standing, scene),
+            && (snapshot.claim.is_none() || snapshot.template.is_some_and(jobs::is_finished))
+    });
+    let ((binding, decision), source) = match (stays, &snapshot.claim) {
+        (Some(current), _) => (kept(snapshot, facts, current), Source::Unchanged),
+        (None, Some(claim)) => return Some(schedule_claimed(snapshot, facts, claim, scene)),
         (None, None) if snapshot.required_by.is_empty() => return None,
         (None, None) => (
-            binding::attached(facts, standing),
-            Moved::still(Decision {
-                clusters: Vec::new(),
-                scheduled: true,
-                reason: reason::SUCCESS,
-                message: "It goes where the workloads that mention it go.".to_owned(),
-                affinity_name: String::new(),
-                tally: Tally::default(),
-                account: None,
-            }),
+            (binding::attached(facts, current), follows_dependents()),
+            Source::Dependents,
         ),
     };
+    Some(Scheduled {
+        binding,
+        decision,
+        scene,
+        source,
+    })
+}
+
+/// Begins and ends evictions and rebalancing, and completes the binding.
+pub fn adjust_for_evictions(snapshot: &Snapshot<'_>, scheduled: Scheduled<'_>) -> Placed {
+    let Scheduled {
+        mut binding,
+        decision,
+        scene,
+        source,
+    } = scheduled;
+    let failover = snapshot.failover;
+    let moved = match source {
+        Source::Policy {
+            scheduler,
+            evictions,
+            rebalance,
+            placement_changed,
+        } => {
+            let moved = evictions::adjust(
+                &mut binding,
+                decision,
+                evictions,
+                scene,
+                failover,
+                &scheduler,
+            );
+            rebalance::decide(
+                &mut binding,
+                rebalance,
+                moved,
+                placement_changed,
+                scene,
+                failover,
+                &scheduler,
+            )
+        }
+        Source::Unchanged => eviction::finish(&mut binding, decision, scene, failover.rules),
+        Source::Dependents => Moved::still(decision),
+    };
+    binding.spec.clusters.clone_from(&moved.decision.clusters);
     binding::chosen_by(&mut binding, &moved.decision.affinity_name);
     binding.spec.required_by.clone_from(&snapshot.required_by);
     snapshot.inherited.apply(&mut binding.spec);
@@ -72,22 +138,24 @@ pub(super) fn wanted(
     if let Some(template) = snapshot.template {
         jobs::record(&mut binding, template, &snapshot.works);
     }
-    binding.metadata.name.get_or_insert_with(|| {
+    if binding.metadata.name.is_none() {
+        let resource = &binding.spec.resource;
         let name = snapshot.binding_name.clone();
-        name.unwrap_or_else(|| names::binding_name(&facts.kind, &facts.name))
-    });
-    Some((binding, moved))
+        binding.metadata.name =
+            Some(name.unwrap_or_else(|| names::binding_name(&resource.kind, &resource.name)));
+    }
+    binding::decided(&mut binding);
+    Placed { binding, moved }
 }
 
-/// As the policy wants it that claims the template.
-fn placed(
-    snapshot: &Snapshot<'_>,
+fn schedule_claimed<'a>(
+    snapshot: &'a Snapshot<'a>,
     facts: &Facts,
     claim: &Claim,
-    standing: Option<&ResourceBinding>,
-    scene: Scene<'_>,
-) -> (ResourceBinding, Moved) {
-    let mut binding = binding::wanted(facts, claim, standing);
+    scene: Scene<'a>,
+) -> Scheduled<'a> {
+    let current = snapshot.binding.as_ref();
+    let mut binding = binding::wanted(facts, claim, current);
     let seen = snapshot.template.filter(|_| lazy::is_lazy(claim));
     binding::annotate(
         &mut binding,
@@ -101,33 +169,35 @@ fn placed(
         }
         Priority::NoClass(_) => {}
     }
-    let rules = snapshot.failover.rules;
-    let question = Question::new(snapshot, facts);
-    let place = |binding: &ResourceBinding| {
-        let fleet = taint_eviction::lasting(&binding.spec, snapshot.fleet, rules, scene.now);
-        question.decide(binding, &fleet)
-    };
-    let before = standing.map(|standing| &standing.spec.placement);
-    let asked_anew = before != Some(&binding.spec.placement);
-    let failover = snapshot.failover;
-    let memory = Memory::read(&binding);
-    memory.set_aside(&mut binding);
-    let moved = eviction::decide(&mut binding, scene, failover, place);
-    let balance = |binding: &ResourceBinding, few: u64| {
-        let fleet = taint_eviction::lasting(&binding.spec, snapshot.fleet, rules, scene.now);
-        question.balance(binding, &fleet, few)
-    };
-    let moved = rebalance::decide(
-        &mut binding,
-        memory,
-        moved,
-        asked_anew,
+    let placement_changed =
+        current.is_none_or(|current| current.spec.placement != binding.spec.placement);
+    let rebalance = Memory::read(&binding);
+    rebalance.set_aside(&mut binding);
+    let scheduler = Scheduler::new(snapshot, facts, scene.now);
+    let evictions = evictions::observe(&mut binding, scene, snapshot.failover, &scheduler);
+    Scheduled {
+        decision: scheduler.schedule(&binding),
+        binding,
         scene,
-        failover,
-        balance,
-    );
-    binding.spec.clusters.clone_from(&moved.decision.clusters);
-    (binding, moved)
+        source: Source::Policy {
+            scheduler,
+            evictions,
+            rebalance,
+            placement_changed,
+        },
+    }
+}
+
+fn follows_dependents() -> Decision {
+    Decision {
+        clusters: Vec::new(),
+        scheduled: true,
+        reason: reason::SUCCESS,
+        message: "It goes where the workloads that mention it go.".to_owned(),
+        affinity_name: String::new(),
+        tally: Tally::default(),
+        account: None,
+    }
 }
 
 /// The reason of the Scheduled condition while the policy that claims the template cannot be read.
@@ -140,8 +210,7 @@ fn kept(
     snapshot: &Snapshot<'_>,
     facts: &Facts,
     standing: &ResourceBinding,
-    scene: Scene<'_>,
-) -> (ResourceBinding, Moved) {
+) -> (ResourceBinding, Decision) {
     let is_claimed = snapshot.unread.is_some() || snapshot.claim.is_some();
     let mut binding = binding::kept(facts, standing, is_claimed);
     if let Some(claim) = &snapshot.claim {
@@ -171,7 +240,5 @@ fn kept(
         tally: Tally::default(),
         account: None,
     };
-    let moved = eviction::finish(&mut binding, decision, scene, snapshot.failover.rules);
-    binding.spec.clusters.clone_from(&moved.decision.clusters);
-    (binding, moved)
+    (binding, decision)
 }

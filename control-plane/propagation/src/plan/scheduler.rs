@@ -11,9 +11,15 @@ use evenkeel_shared::{
     well_known,
     work::CellPods,
 };
+use jiff::Timestamp;
 
 use super::{Priority, Snapshot};
-use crate::{binding, failover::PLACEMENT_PRODUCER, jobs, status, template::Facts};
+use crate::{
+    binding,
+    failover::{PLACEMENT_PRODUCER, taint_eviction},
+    jobs, status,
+    template::Facts,
+};
 
 /// The reason of the Scheduled condition while override policies that the policy names are not there.
 pub const AWAITING_OVERRIDES: &str = "AwaitingOverrides";
@@ -49,7 +55,7 @@ fn open_to_return(spec: &ResourceBindingSpec) -> Cow<'_, ResourceBindingSpec> {
 }
 
 /// What placement is asked about one template, whatever its binding is.
-pub struct Question<'a> {
+pub struct Scheduler<'a> {
     pod: Option<Pod>,
     /// By cluster: where its pods are.
     held: Vec<(&'a str, &'a [CellPods])>,
@@ -58,11 +64,12 @@ pub struct Question<'a> {
     snapshot: &'a Snapshot<'a>,
     /// Whether replicas may go from one cluster to another just so.
     movable: bool,
+    now: Timestamp,
 }
 
-impl<'a> Question<'a> {
+impl<'a> Scheduler<'a> {
     /// Gathers what there is to ask about.
-    pub fn new(snapshot: &'a Snapshot<'a>, facts: &Facts) -> Self {
+    pub fn new(snapshot: &'a Snapshot<'a>, facts: &Facts, now: Timestamp) -> Self {
         let mut pod = facts.pod.clone();
         if let Some(pod) = &mut pod {
             pod.selected |= snapshot.served;
@@ -79,6 +86,7 @@ impl<'a> Question<'a> {
             held: held.collect(),
             waits: waits(snapshot),
             snapshot,
+            now,
             movable: movable && retained.is_none_or(|retained| retained != "true"),
         }
     }
@@ -103,9 +111,22 @@ impl<'a> Question<'a> {
         })
     }
 
-    /// Where it goes.
-    pub fn decide(&self, binding: &ResourceBinding, fleet: &[Arc<ClusterView>]) -> Decision {
-        let mut decision = self.ask(binding, |asked| decision::decide(asked, fleet));
+    /// Returns the fleet with only the taints that count for this binding.
+    fn fleet(&self, binding: &ResourceBinding) -> Cow<'a, [Arc<ClusterView>]> {
+        let snapshot = self.snapshot;
+        taint_eviction::lasting(
+            &binding.spec,
+            snapshot.fleet,
+            snapshot.failover.rules,
+            self.now,
+        )
+    }
+
+    /// Chooses the clusters of a binding, and divides its replicas.
+    pub fn schedule(&self, binding: &ResourceBinding) -> Decision {
+        let mut decision = self.ask(binding, |asked| {
+            decision::decide(asked, &self.fleet(binding))
+        });
         if self.snapshot.template.is_some_and(jobs::is_indexed) {
             jobs::keep_whole(&mut decision, &binding.spec);
         }
@@ -113,15 +134,12 @@ impl<'a> Question<'a> {
     }
 
     /// How what runs is spread, and up to `few` moves that make it better.
-    pub fn balance(
-        &self,
-        binding: &ResourceBinding,
-        fleet: &[Arc<ClusterView>],
-        few: u64,
-    ) -> Balance {
+    pub fn balance(&self, binding: &ResourceBinding, few: u64) -> Balance {
         if !self.movable {
             return Balance::Unknown;
         }
-        self.ask(binding, |asked| decision::balance(asked, fleet, few))
+        self.ask(binding, |asked| {
+            decision::balance(asked, &self.fleet(binding), few)
+        })
     }
 }

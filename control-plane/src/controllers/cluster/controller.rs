@@ -11,26 +11,22 @@ use evenkeel_api::{
     loopback::{Client, Preconditions},
     status::Failure,
 };
-use evenkeel_runtime::{
-    queue,
-    queue::{Due, Turn},
-};
+use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{
     names,
     policy::{ClusterTaintPolicy, ClusterTaintPolicySpec},
     well_known,
 };
-use evenkeel_store::{CommitError, EventKind, Key, ListQuery, Object, Scope, Store};
+use evenkeel_store::{CommitError, Event, EventKind, Key, ListQuery, Object, Scope, Store};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Taint;
 use parking_lot::{Mutex, RwLock};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio_util::sync::CancellationToken;
 
 use super::{
     plan::{Action, Left, NamespaceState, State, WorkState, decide},
-    system_namespaces, taints,
+    taints,
     taints::{Asked, Memory},
 };
 use crate::{
@@ -98,57 +94,80 @@ pub struct Controller {
     pub policies: RwLock<BTreeMap<String, ClusterTaintPolicySpec>>,
 }
 
-impl Controller {
-    /// Until `stop`.
-    pub async fn run(&self, stop: CancellationToken) {
-        let due = self.fleet.subscribe();
-        let turns = queue::run(due.clone(), CONCURRENCY, stop.clone(), |name| {
-            self.turn(name)
-        });
-        let namespaces = system_namespaces::recreate(
-            &self.store,
-            &self.client,
-            &self.kinds.namespaces,
-            |cluster| match cluster {
-                Some(name) => due.mark(name.into()),
-                None => due.mark_all(self.fleet.names()),
-            },
-        );
-        tokio::join!(
-            self.follow_policies(&due, &stop),
-            stop.run_until_cancelled(namespaces),
-            turns
-        );
+impl evenkeel_runtime::Controller for Controller {
+    type Key = Arc<str>;
+    const NAME: &'static str = "cluster";
+    const CONCURRENCY: usize = CONCURRENCY;
+
+    async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<Self::Key> {
+        let queue = self.fleet.subscribe();
+        let (this, changes) = (Arc::clone(self), queue.clone());
+        let policy_changed = move |event: &Event| {
+            if event.kind == EventKind::Deleted {
+                this.policies.write().remove(event.object.key.name());
+            } else {
+                this.know(&event.object);
+            }
+            changes.add_all(this.fleet.names());
+        };
+        runtime
+            .watch(self.kinds.taint_policies.resource(), policy_changed)
+            .await;
+        // The reconcile of a cluster recreates its namespace.
+        let changes = queue.clone();
+        let namespace_changed = move |event: &Event| {
+            if event.kind == EventKind::Deleted {
+                changes
+                    .add_all(names::cluster_of_namespace(event.object.key.name()).map(Arc::from));
+            }
+        };
+        runtime
+            .watch(self.kinds.namespaces.resource(), namespace_changed)
+            .await;
+        queue
     }
 
-    /// Keeps the policies of taints in memory; a change of one concerns all clusters.
-    async fn follow_policies(&self, due: &Due<Arc<str>>, stop: &CancellationToken) {
-        let scope = Scope::all(self.kinds.taint_policies.resource());
-        loop {
-            let (listing, mut watch) = self.store.list_and_watch(&scope);
-            self.policies.write().clear();
-            for object in &listing.objects {
-                self.know(object);
-            }
-            due.mark_all(self.fleet.names());
-            loop {
-                let event = tokio::select! {
-                    () = stop.cancelled() => return,
-                    event = watch.next() => event,
-                };
-                match event {
-                    None => return,
-                    Some(Err(_)) => break,
-                    Some(Ok(event)) if event.kind == EventKind::Deleted => {
-                        self.policies.write().remove(event.object.key.name());
-                    }
-                    Some(Ok(event)) => self.know(&event.object),
+    async fn reconcile(&self, name: Arc<str>) -> ReconcileResult {
+        let key = Key::new(fleet::resource(), None, &name);
+        let Some(object) = self.store.get(&key) else {
+            self.memory.lock().forget(&name);
+            return self.gone(&name).await;
+        };
+        // What the store has now, and not what the fleet was told last: writes are made against its revision.
+        let Ok(summary) = self.fleet.summarize(&object.json) else {
+            return ReconcileResult::Done;
+        };
+        if summary.terminating {
+            let terminal = serde_json::from_slice::<Terminal>(&object.json).ok();
+            let since = terminal
+                .and_then(|cluster| cluster.metadata.deletion_timestamp?.parse().ok())
+                .unwrap_or_else(clock::now);
+            self.ending.lock().insert(Arc::clone(&name), since);
+        } else {
+            self.ending.lock().remove(&name);
+        }
+        let (asked, again) = self.asked(&name, &summary);
+        let state = self.state(&name, &summary, asked);
+        for step in decide(&state, clock::now()) {
+            tracing::debug!(cluster = %name, action = ?step.action, reason = step.reason, "cluster");
+            if let Err(failure) = self.act(&object, &step.action).await {
+                // What it was decided upon has changed, or is not there any more: the change itself marks it.
+                if matches!(failure.code.as_u16(), 404 | 409) {
+                    return ReconcileResult::RequeueAfter(ENDING);
                 }
-                due.mark_all(self.fleet.names());
+                tracing::warn!(cluster = %name, action = ?step.action, error = %failure.message, "cannot see to a cluster");
+                return ReconcileResult::Failed;
             }
         }
+        if summary.terminating {
+            ReconcileResult::RequeueAfter(ENDING)
+        } else {
+            again.map_or(ReconcileResult::Done, ReconcileResult::RequeueAfter)
+        }
     }
+}
 
+impl Controller {
     fn know(&self, object: &Object) {
         let name = object.key.name();
         match serde_json::from_slice::<ClusterTaintPolicy>(&object.json) {
@@ -176,56 +195,17 @@ impl Controller {
         )
     }
 
-    async fn turn(&self, name: Arc<str>) -> Turn {
-        let key = Key::new(fleet::resource(), None, &name);
-        let Some(object) = self.store.get(&key) else {
-            self.memory.lock().forget(&name);
-            return self.gone(&name).await;
-        };
-        // What the store has now, and not what the fleet was told last: writes are made against its revision.
-        let Ok(summary) = self.fleet.summarize(&object.json) else {
-            return Turn::Done;
-        };
-        if summary.terminating {
-            let terminal = serde_json::from_slice::<Terminal>(&object.json).ok();
-            let since = terminal
-                .and_then(|cluster| cluster.metadata.deletion_timestamp?.parse().ok())
-                .unwrap_or_else(clock::now);
-            self.ending.lock().insert(Arc::clone(&name), since);
-        } else {
-            self.ending.lock().remove(&name);
-        }
-        let (asked, again) = self.asked(&name, &summary);
-        let state = self.state(&name, &summary, asked);
-        for step in decide(&state, clock::now()) {
-            tracing::debug!(cluster = %name, action = ?step.action, reason = step.reason, "cluster");
-            if let Err(failure) = self.act(&object, &step.action).await {
-                // What it was decided upon has changed, or is not there any more: the change itself marks it.
-                if matches!(failure.code.as_u16(), 404 | 409) {
-                    return Turn::Again(ENDING);
-                }
-                tracing::warn!(cluster = %name, action = ?step.action, error = %failure.message, "cannot see to a cluster");
-                return Turn::Failed;
-            }
-        }
-        if summary.terminating {
-            Turn::Again(ENDING)
-        } else {
-            again.map_or(Turn::Done, Turn::Again)
-        }
-    }
-
     /// Of a cluster that was on its way out, somebody else has taken our finalizer off: its identity ends all the same. Others are
     /// missing where the store was lost, and restored from an older state: their agents may come back.
-    async fn gone(&self, name: &str) -> Turn {
+    async fn gone(&self, name: &str) -> ReconcileResult {
         let Some(asked) = self.ending.lock().get(name).copied() else {
-            return Turn::Done;
+            return ReconcileResult::Done;
         };
         match self.forget(name, asked).await {
-            Ok(()) => Turn::Done,
+            Ok(()) => ReconcileResult::Done,
             Err(error) => {
                 tracing::warn!(cluster = name, %error, "the removal of a cluster is not kept yet");
-                Turn::Failed
+                ReconcileResult::Failed
             }
         }
     }

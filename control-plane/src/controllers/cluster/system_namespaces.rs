@@ -1,10 +1,11 @@
 //! The namespaces that everything else counts on.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use evenkeel_api::{kind::Kind, loopback::Client, status::Failure};
+use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::names;
-use evenkeel_store::{EventKind, Scope, Store};
+use evenkeel_store::Event;
 use serde_json::json;
 
 /// The system namespaces. They cannot be deleted, and are created whenever they are missing.
@@ -32,36 +33,37 @@ pub async fn ensure(client: &Client, namespaces: &Arc<Kind>) -> Result<(), Failu
     Ok(())
 }
 
-/// Recreates the system namespaces whenever one disappears. Calls `enqueue` with the name of a cluster whose namespace
-/// disappeared, and with `None` when events were lost.
-pub async fn recreate(
-    store: &Store,
-    client: &Client,
-    namespaces: &Arc<Kind>,
-    enqueue: impl Fn(Option<&str>),
-) {
-    let ensure_all = async || {
-        while let Err(failure) = ensure(client, namespaces).await {
-            tracing::warn!(error = %failure.message, "failed to create a system namespace");
-            tokio::time::sleep(Duration::from_secs(5)).await;
-        }
-    };
-    loop {
-        let (_, mut watch) = store.list_and_watch(&Scope::all(namespaces.resource()));
-        enqueue(None);
-        ensure_all().await;
-        loop {
-            let event = match watch.next().await {
-                None => return,
-                Some(Err(_)) => break,
-                Some(Ok(event)) if event.kind == EventKind::Deleted => event,
-                Some(Ok(_)) => continue,
-            };
-            let name = event.object.key.name();
-            if NAMESPACES.contains(&name) {
-                ensure_all().await;
-            } else if let Some(cluster) = names::cluster_of_namespace(name) {
-                enqueue(Some(cluster));
+/// Recreates a system namespace whenever it disappears.
+pub struct Controller {
+    pub client: Client,
+    pub namespaces: Arc<Kind>,
+}
+
+impl evenkeel_runtime::Controller for Controller {
+    type Key = ();
+    const NAME: &'static str = "system_namespaces";
+    const CONCURRENCY: usize = 1;
+
+    async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<Self::Key> {
+        let queue = WorkQueue::default();
+        let changes = queue.clone();
+        let namespace_changed = move |event: &Event| {
+            if NAMESPACES.contains(&event.object.key.name()) {
+                changes.add(());
+            }
+        };
+        runtime
+            .watch(self.namespaces.resource(), namespace_changed)
+            .await;
+        queue
+    }
+
+    async fn reconcile(&self, (): ()) -> ReconcileResult {
+        match ensure(&self.client, &self.namespaces).await {
+            Ok(()) => ReconcileResult::Done,
+            Err(error) => {
+                tracing::warn!(error = %error.message, "failed to create a system namespace");
+                ReconcileResult::Failed
             }
         }
     }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use evenkeel_api::{kind::Kind, loopback::Client, status::Failure};
-use evenkeel_runtime::queue::Due;
+use evenkeel_runtime::WorkQueue;
 use evenkeel_shared::{cluster::Cluster, condition, well_known};
 use evenkeel_store::{Key, Store};
 use futures::{StreamExt, stream::FuturesUnordered};
@@ -160,7 +160,7 @@ impl Monitor {
 /// What the loop remembers.
 struct Memory {
     ledger: Ledger,
-    changed: Due<Arc<str>>,
+    changed: WorkQueue<Arc<str>>,
     /// The Ready condition of each cluster as it was last seen.
     seen: HashMap<Arc<str>, (Arc<str>, Option<Condition>)>,
     /// From the run before.

@@ -4,18 +4,14 @@
 use std::sync::Arc;
 
 use evenkeel_api::{kind::Kind, loopback::Client, status::Failure};
-use evenkeel_runtime::{
-    queue,
-    queue::{Due, Turn},
-};
+use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{
     hosted::{HOSTED_PHASE, HOSTED_PROVIDER, HOSTED_VERSION, Provider},
     well_known,
 };
-use evenkeel_store::{Key, Scope, Store};
+use evenkeel_store::{Key, Store};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use tokio_util::sync::CancellationToken;
 
 use crate::cache::fleet::Fleet;
 
@@ -71,58 +67,45 @@ fn missing(cluster: &[u8], wanted: Value) -> Option<Value> {
     (!differ.is_empty()).then(|| json!({"metadata": {"annotations": differ}}))
 }
 
-impl Joined {
-    /// Until `stop`.
-    pub async fn run(&self, stop: CancellationToken) {
-        let due = self.fleet.subscribe();
-        tokio::join!(
-            self.follow(&due, &stop),
-            queue::run(due.clone(), CONCURRENCY, stop.clone(), |name| self
-                .turn(name)),
-        );
+impl evenkeel_runtime::Controller for Joined {
+    type Key = Arc<str>;
+    const NAME: &'static str = "hosted_cluster_sync";
+    const CONCURRENCY: usize = CONCURRENCY;
+
+    async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<Self::Key> {
+        let queue = self.fleet.subscribe();
+        let changes = queue.clone();
+        runtime
+            .watch(self.hosted.resource(), move |event| {
+                changes.add(event.object.key.name().into())
+            })
+            .await;
+        queue
     }
 
-    async fn follow(&self, due: &Due<Arc<str>>, stop: &CancellationToken) {
-        loop {
-            let scope = Scope::all(self.hosted.resource());
-            let (listing, mut events) = self.store.list_and_watch(&scope);
-            let names = listing.objects.iter();
-            due.mark_all(names.map(|object| object.key.name().into()));
-            loop {
-                tokio::select! {
-                    () = stop.cancelled() => return,
-                    event = events.next() => match event {
-                        None => return,
-                        Some(Ok(event)) => due.mark(event.object.key.name().into()),
-                        // One that went in between is found when its Cluster changes.
-                        Some(Err(_)) => break,
-                    },
-                }
-            }
-        }
-    }
-
-    async fn turn(&self, name: Arc<str>) -> Turn {
+    async fn reconcile(&self, name: Arc<str>) -> ReconcileResult {
         let read = |kind: &Kind| self.store.get(&Key::new(kind.resource(), None, &name));
         let Some(cluster) = read(&self.clusters) else {
-            return Turn::Done;
+            return ReconcileResult::Done;
         };
         let hosted = read(&self.hosted);
         let hosted = hosted.and_then(|hosted| serde_json::from_slice(&hosted.json).ok());
         let Some(patch) = missing(&cluster.json, wanted(hosted.as_ref())) else {
-            return Turn::Done;
+            return ReconcileResult::Done;
         };
         match self.write(&name, &patch).await {
-            Ok(()) => Turn::Done,
+            Ok(()) => ReconcileResult::Done,
             // It went, which marks it.
-            Err(failure) if failure.code.as_u16() == 404 => Turn::Done,
+            Err(failure) if failure.code.as_u16() == 404 => ReconcileResult::Done,
             Err(failure) => {
                 tracing::warn!(cluster = %name, error = %failure.message, "cannot show a hosted cluster");
-                Turn::Failed
+                ReconcileResult::Failed
             }
         }
     }
+}
 
+impl Joined {
     async fn write(&self, name: &str, patch: &Value) -> Result<(), Failure> {
         let manager = well_known::CONTROL_PLANE_MANAGER;
         self.client

@@ -1,6 +1,6 @@
 //! Gives every hosted cluster its turns.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use evenkeel_api::{auth::Clock, kind::Kind, loopback::Client};
 use evenkeel_hosted::{
@@ -8,16 +8,12 @@ use evenkeel_hosted::{
     reconcile,
     reconcile::{Told, WriteError, turn},
 };
-use evenkeel_runtime::{
-    queue,
-    queue::{Due, Turn},
-};
+use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::hosted::{GROUP, HostedCluster, VERSION};
-use evenkeel_store::{EventKind, Key, Object, Scope, Store};
+use evenkeel_store::{Event, EventKind, Key, Object, Store};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::{
@@ -89,58 +85,69 @@ struct Went {
     left: Option<Value>,
 }
 
-impl Controller {
-    /// Until `stop`. Turns that are under way are broken off then: each may end anywhere.
-    pub async fn run(&self, stop: CancellationToken) {
-        let due = Due::default();
-        // There is one turn per cluster at most, and the accounts say how many have theirs: a bound here would let those
-        // that wait keep others out.
-        let turns = queue::run(due.clone(), usize::MAX, stop.clone(), |name| async {
-            tokio::select! {
-                () = stop.cancelled() => Turn::Done,
-                turn = self.turn(name) => turn,
-            }
-        });
-        tokio::join!(
-            self.follow_clusters(&due, &stop),
-            self.follow_secrets(&due, &stop),
-            turns,
-        );
+impl evenkeel_runtime::Controller for Controller {
+    type Key = Arc<str>;
+    const NAME: &'static str = "hosted";
+    /// The limits are per cloud account. A limit here would let a throttled account keep the others waiting.
+    const CONCURRENCY: usize = usize::MAX;
+    /// A reconcile can wait for a cloud for minutes, and is safe to cancel at any point.
+    const CANCEL_ON_STOP: bool = true;
+
+    async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<Self::Key> {
+        let queue = WorkQueue::default();
+        let (this, changes) = (Arc::clone(self), queue.clone());
+        let cluster_changed = move |event: &Event| match event.kind {
+            EventKind::Deleted => this.standings.remove(event.object.key.name()),
+            _ => changes.add_all(this.put(&event.object)),
+        };
+        runtime.watch(self.kind.resource(), cluster_changed).await;
+        let (this, changes) = (Arc::clone(self), queue.clone());
+        let secret_changed = move |event: &Event| {
+            let key = &event.object.key;
+            changes.add_all(this.standings.users(&SecretName {
+                namespace: key.namespace().unwrap_or_default().to_owned(),
+                name: key.name().to_owned(),
+            }));
+        };
+        runtime.watch(self.secrets.resource(), secret_changed).await;
+        queue
     }
 
-    async fn follow_clusters(&self, due: &Due<Arc<str>>, stop: &CancellationToken) {
-        loop {
-            let (listing, mut events) =
-                self.store.list_and_watch(&Scope::all(self.kind.resource()));
-            let present = listing.objects.iter().map(|object| object.key.name());
-            let present = present.collect::<HashSet<_>>();
-            let known = self.standings.names();
-            for name in known.iter().filter(|name| !present.contains(&***name)) {
-                self.standings.remove(name);
+    async fn reconcile(&self, name: Arc<str>) -> ReconcileResult {
+        let Some(look) = self.look(&name) else {
+            return ReconcileResult::Done;
+        };
+        match look.wait() {
+            None => return ReconcileResult::Done,
+            Some(wait) if !wait.is_zero() => return ReconcileResult::RequeueAfter(wait),
+            Some(_) => {}
+        }
+        let account = look.place.account;
+        let pause = self.accounts.pause(&account);
+        if !pause.is_zero() {
+            return ReconcileResult::RequeueAfter(pause);
+        }
+        let Some(_permit) = self.accounts.enter(&account, look.standing.slow).await else {
+            return ReconcileResult::Done;
+        };
+        // It may have taken a while.
+        let Some(look) = self.look(&name) else {
+            return ReconcileResult::Done;
+        };
+        if look.place.account != account {
+            return ReconcileResult::RequeueAfter(Duration::ZERO);
+        }
+        let standing = self.take(&name, &look).await;
+        match standing.next {
+            Next::At(at) => {
+                ReconcileResult::RequeueAfter(at.saturating_duration_since(Instant::now()))
             }
-            // All of them have their slots before the first one asks for its own.
-            let names = listing.objects.iter();
-            due.mark_all(
-                names
-                    .filter_map(|object| self.put(object))
-                    .collect::<Vec<_>>(),
-            );
-            loop {
-                tokio::select! {
-                    () = stop.cancelled() => return,
-                    event = events.next() => match event {
-                        None => return,
-                        Some(Ok(event)) if event.kind == EventKind::Deleted => {
-                            self.standings.remove(event.object.key.name());
-                        }
-                        Some(Ok(event)) => due.mark_all(self.put(&event.object)),
-                        Some(Err(_)) => break,
-                    },
-                }
-            }
+            Next::WhenTold => ReconcileResult::Done,
         }
     }
+}
 
+impl Controller {
     /// Takes note of a cluster; its name, unless it cannot be read.
     fn put(&self, object: &Object) -> Option<Arc<str>> {
         let name: Arc<str> = object.key.name().into();
@@ -165,33 +172,6 @@ impl Controller {
         Some(name)
     }
 
-    async fn follow_secrets(&self, due: &Due<Arc<str>>, stop: &CancellationToken) {
-        loop {
-            let (_, mut events) = self
-                .store
-                .list_and_watch(&Scope::all(self.secrets.resource()));
-            // Whatever happened before: a Secret is looked at when a turn comes up.
-            due.mark_all(self.standings.names());
-            loop {
-                tokio::select! {
-                    () = stop.cancelled() => return,
-                    event = events.next() => match event {
-                        None => return,
-                        Some(Ok(event)) => {
-                            let key = &event.object.key;
-                            let secret = SecretName {
-                                namespace: key.namespace().unwrap_or_default().to_owned(),
-                                name: key.name().to_owned(),
-                            };
-                            due.mark_all(self.standings.users(&secret));
-                        }
-                        Some(Err(_)) => break,
-                    },
-                }
-            }
-        }
-    }
-
     fn look(&self, name: &str) -> Option<Look> {
         let object = self
             .store
@@ -212,37 +192,6 @@ impl Controller {
             standing,
             secret,
         })
-    }
-
-    async fn turn(&self, name: Arc<str>) -> Turn {
-        let Some(look) = self.look(&name) else {
-            return Turn::Done;
-        };
-        match look.wait() {
-            None => return Turn::Done,
-            Some(wait) if !wait.is_zero() => return Turn::Again(wait),
-            Some(_) => {}
-        }
-        let account = look.place.account;
-        let pause = self.accounts.pause(&account);
-        if !pause.is_zero() {
-            return Turn::Again(pause);
-        }
-        let Some(_permit) = self.accounts.enter(&account, look.standing.slow).await else {
-            return Turn::Done;
-        };
-        // It may have taken a while.
-        let Some(look) = self.look(&name) else {
-            return Turn::Done;
-        };
-        if look.place.account != account {
-            return Turn::Again(Duration::ZERO);
-        }
-        let standing = self.take(&name, &look).await;
-        match standing.next {
-            Next::At(at) => Turn::Again(at.saturating_duration_since(Instant::now())),
-            Next::WhenTold => Turn::Done,
-        }
     }
 
     /// The turn itself; what comes back is remembered already.

@@ -4,10 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use evenkeel_api::{kind::Kind, loopback::Client};
 use evenkeel_hosted::provider::Clouds;
+use evenkeel_runtime::Runtime;
 use evenkeel_shared::hosted::{GROUP, HostedCluster};
 use evenkeel_store::Store;
 use prometheus_client::registry::Registry;
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     cluster_sync::Joined, controller::Controller, install::Installer, metrics::Metrics,
@@ -50,11 +50,7 @@ pub struct Hosting {
 
 impl Hosting {
     /// Starts it; the name of the first kind that is not served.
-    pub fn start(
-        self,
-        controllers: &TaskTracker,
-        stop: &CancellationToken,
-    ) -> Result<(), &'static str> {
+    pub fn start(self, runtime: &Runtime) -> Result<(), &'static str> {
         let table = self.client.server().registry().table();
         let find = |group: &str, kind: &'static str| -> Result<Arc<Kind>, &'static str> {
             table.find_kind(group, kind).cloned().ok_or(kind)
@@ -93,9 +89,8 @@ impl Hosting {
             standings,
             accounts: Accounts::default(),
         };
-        let (ended, stop) = (stop.clone(), stop.clone());
-        controllers.spawn(async move { controller.run(stop).await });
-        controllers.spawn(async move { joined.run(ended).await });
+        runtime.spawn(controller);
+        runtime.spawn(joined);
         Ok(())
     }
 }

@@ -8,14 +8,10 @@ use evenkeel_api::{
     object::meta,
     status::Failure,
 };
-use evenkeel_runtime::{
-    queue,
-    queue::{Due, Turn},
-};
+use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{cluster::Cluster, names::CLUSTER_NAMESPACE};
-use evenkeel_store::{EventKind, Key, ListQuery, Object, Scope, Store};
+use evenkeel_store::{Event, EventKind, Key, ListQuery, Object, Scope, Store};
 use serde_json::Value;
-use tokio_util::sync::CancellationToken;
 
 use super::{
     CLUSTER_SET, Inventories,
@@ -37,7 +33,67 @@ pub struct Controller {
     namespaces: Arc<Kind>,
     profiles: Arc<Kind>,
     inventories: Arc<Inventories>,
-    due: Due<Place>,
+    queue: WorkQueue<Place>,
+}
+
+/// Returns whether a namespace is an inventory after this event.
+pub fn is_inventory(event: &Event) -> bool {
+    let mut labels = event.object.attributes.labels.iter();
+    event.kind != EventKind::Deleted
+        && !is_terminating(&event.object)
+        && labels.any(|(key, _)| **key == *CLUSTER_SET)
+}
+
+impl evenkeel_runtime::Controller for Controller {
+    type Key = Place;
+    const NAME: &'static str = "inventory";
+    const CONCURRENCY: usize = CONCURRENCY;
+
+    async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<Self::Key> {
+        let this = Arc::clone(self);
+        runtime
+            .watch(self.namespaces.resource(), move |event| {
+                this.namespace_changed(event)
+            })
+            .await;
+        for kind in [&self.clusters, &self.secrets] {
+            let this = Arc::clone(self);
+            // A cluster's Secret has the cluster's name.
+            let cluster_changed = move |event: &Event| {
+                let key = &event.object.key;
+                if key
+                    .namespace()
+                    .is_none_or(|namespace| namespace == CLUSTER_NAMESPACE)
+                {
+                    this.enqueue(&this.inventories.all(), key.name());
+                }
+            };
+            runtime.watch(kind.resource(), cluster_changed).await;
+        }
+        let this = Arc::clone(self);
+        let profile_changed = move |event: &Event| {
+            let key = &event.object.key;
+            this.enqueue(key.namespace().map(Arc::from).as_slice(), key.name());
+        };
+        runtime
+            .watch(self.profiles.resource(), profile_changed)
+            .await;
+        self.queue.clone()
+    }
+
+    async fn reconcile(&self, (namespace, cluster): Place) -> ReconcileResult {
+        match self.see_to(&namespace, &cluster).await {
+            Ok(()) => ReconcileResult::Done,
+            // What it was decided upon has changed, and marked it again.
+            Err(failure) if matches!(failure.reason, "Conflict" | "NotFound") => {
+                ReconcileResult::Done
+            }
+            Err(failure) => {
+                tracing::warn!(%namespace, %cluster, error = %failure.message, "cannot keep a ClusterProfile");
+                ReconcileResult::Failed
+            }
+        }
+    }
 }
 
 impl Controller {
@@ -59,87 +115,22 @@ impl Controller {
             namespaces: find("", "Namespace")?,
             profiles: find("multicluster.x-k8s.io", "ClusterProfile")?,
             inventories,
-            due: Due::default(),
+            queue: WorkQueue::default(),
         })
     }
 
-    /// Until `stop`.
-    pub async fn run(&self, stop: CancellationToken) {
-        tokio::join!(
-            self.follow(&self.namespaces, &stop, |change, object| {
-                self.namespace_changed(change, object);
-            }),
-            self.follow(&self.clusters, &stop, |_, object| {
-                self.mark(&self.inventories.all(), object.key.name());
-            }),
-            // A cluster's own Secret has its name, there.
-            self.follow(&self.secrets, &stop, |_, object| {
-                if object.key.namespace() == Some(CLUSTER_NAMESPACE) {
-                    self.mark(&self.inventories.all(), object.key.name());
-                }
-            }),
-            self.follow(&self.profiles, &stop, |_, object| {
-                if let Some(namespace) = object.key.namespace() {
-                    self.mark(&[namespace.into()], object.key.name());
-                }
-            }),
-            queue::run(self.due.clone(), CONCURRENCY, stop.clone(), |place| {
-                self.turn(place)
-            }),
-        );
-    }
-
-    /// Knows the inventories, and writes nothing. Until `stop`.
-    pub async fn look_on(&self, stop: CancellationToken) {
-        tokio::join!(
-            self.follow(&self.namespaces, &stop, |change, object| {
-                self.namespace_changed(change, object);
-            }),
-            queue::run(self.due.clone(), 1, stop.clone(), async |_| Turn::Done),
-        );
-    }
-
-    async fn follow(
-        &self,
-        kind: &Kind,
-        stop: &CancellationToken,
-        changed: impl Fn(EventKind, &Object),
-    ) {
-        loop {
-            let (listing, mut events) = self.store.list_and_watch(&Scope::all(kind.resource()));
-            for object in &listing.objects {
-                changed(EventKind::Added, object);
-            }
-            drop(listing);
-            loop {
-                let event = tokio::select! {
-                    () = stop.cancelled() => return,
-                    event = events.next() => event,
-                };
-                match event {
-                    None => return,
-                    Some(Ok(event)) => changed(event.kind, &event.object),
-                    // What went in between is found when something else of it changes.
-                    Some(Err(_)) => break,
-                }
-            }
-        }
-    }
-
-    fn mark(&self, namespaces: &[Arc<str>], cluster: &str) {
+    fn enqueue(&self, namespaces: &[Arc<str>], cluster: &str) {
         if !namespaces.is_empty() {
             let cluster: Arc<str> = cluster.into();
             let places = namespaces.iter().map(Arc::clone);
-            self.due
-                .mark_all(places.map(|namespace| (namespace, Arc::clone(&cluster))));
+            self.queue
+                .add_all(places.map(|namespace| (namespace, Arc::clone(&cluster))));
         }
     }
 
-    fn namespace_changed(&self, change: EventKind, object: &Object) {
-        let labels = &object.attributes.labels;
-        let is_there = change != EventKind::Deleted && !is_terminating(object);
-        let is_inventory = is_there && labels.iter().any(|(key, _)| **key == *CLUSTER_SET);
-        let namespace: Arc<str> = object.key.name().into();
+    fn namespace_changed(&self, event: &Event) {
+        let is_inventory = is_inventory(event);
+        let namespace: Arc<str> = event.object.key.name().into();
         if !self.inventories.set(&namespace, is_inventory) {
             return;
         }
@@ -151,19 +142,7 @@ impl Controller {
         let query = ListQuery::default();
         let objects = self.store.list(&scope, &query, &|_| true);
         for object in objects.map(|listing| listing.objects).unwrap_or_default() {
-            self.mark(std::slice::from_ref(&namespace), object.key.name());
-        }
-    }
-
-    async fn turn(&self, (namespace, cluster): Place) -> Turn {
-        match self.see_to(&namespace, &cluster).await {
-            Ok(()) => Turn::Done,
-            // What it was decided upon has changed, and marked it again.
-            Err(failure) if matches!(failure.reason, "Conflict" | "NotFound") => Turn::Done,
-            Err(failure) => {
-                tracing::warn!(%namespace, %cluster, error = %failure.message, "cannot keep a ClusterProfile");
-                Turn::Failed
-            }
+            self.enqueue(std::slice::from_ref(&namespace), object.key.name());
         }
     }
 

@@ -2,17 +2,14 @@
 
 use std::sync::Arc;
 
-use evenkeel_api::{
-    kind::{Derivation, Registry},
-    loopback::Client,
-};
+use evenkeel_api::kind::{Derivation, Registry};
+use evenkeel_runtime::Runtime;
 use evenkeel_shared::binding::ResourceBinding;
-use evenkeel_store::Store;
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use evenkeel_store::{Event, Resource};
 
 use super::{
     Inventories,
-    controller::Controller,
+    controller::is_inventory,
     decision::{Decisions, Form},
 };
 
@@ -20,13 +17,7 @@ use super::{
 ///
 /// # Errors
 /// The name of a kind that is not served.
-pub fn serve(
-    store: &Store,
-    client: &Client,
-    registry: &Registry,
-    tasks: &TaskTracker,
-    stop: &CancellationToken,
-) -> Result<(), &'static str> {
+pub async fn serve(runtime: &Runtime, registry: &Registry) -> Result<(), &'static str> {
     let inventories = Arc::<Inventories>::default();
     let table = registry.table();
     let bindings = table
@@ -45,26 +36,11 @@ pub fn serve(
         &of_inventory,
         made(Form::OpenClusterManagement),
     ));
-    let controller = Controller::new(store.clone(), client.clone(), &table, inventories)?;
-    let stop = stop.clone();
-    tasks.spawn(async move { controller.look_on(stop).await });
-    Ok(())
-}
-
-/// Keeps ClusterProfiles until `stop`: one process does, of all that share the store.
-///
-/// # Errors
-/// The name of a kind that is not served.
-pub fn start(
-    store: &Store,
-    client: &Client,
-    registry: &Registry,
-    controllers: &TaskTracker,
-    stop: &CancellationToken,
-) -> Result<(), &'static str> {
-    let (store, client) = (store.clone(), client.clone());
-    let controller = Controller::new(store, client, &registry.table(), Arc::default())?;
-    let stop = stop.clone();
-    controllers.spawn(async move { controller.run(stop).await });
+    let namespace_changed = move |event: &Event| {
+        inventories.set(event.object.key.name(), is_inventory(event));
+    };
+    runtime
+        .watch(Resource::new("", "namespaces"), namespace_changed)
+        .await;
     Ok(())
 }

@@ -22,13 +22,13 @@ impl Controller {
             Action::CreateBinding(binding) => {
                 let binding = encode(&binding)?;
                 self.client.add(&place.kind, namespace, binding).await?;
-                self.mark_namespace(namespace);
+                self.enqueue_namespace(namespace);
                 Ok(())
             }
             Action::UpdateBinding(binding) => {
                 let binding = encode(&binding)?;
                 self.client.replace(&place.kind, namespace, binding).await?;
-                self.mark_namespace(namespace);
+                self.enqueue_namespace(namespace);
                 Ok(())
             }
             Action::UpdateBindingStatus(binding) => {

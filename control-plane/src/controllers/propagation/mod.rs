@@ -26,7 +26,7 @@ use std::{
     collections::{BTreeMap, HashMap},
     sync::{
         Arc, Weak,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
@@ -46,7 +46,7 @@ use evenkeel_propagation::{
     policies::Policy,
     skipped::SkippedNamespaces,
 };
-use evenkeel_runtime::queue::{Due, Turn};
+use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{binding::ResourceBinding, condition, names, well_known};
 use evenkeel_store::{Key, Resource, Store};
 use futures::StreamExt;
@@ -98,7 +98,7 @@ pub struct Controller {
     rejected: Mutex<HashMap<TemplateKey, BTreeMap<String, String>>>,
     /// The objects that members kept, until an event has named them.
     left_behind: Mutex<HashMap<TemplateKey, Vec<LeftBehind>>>,
-    due: Due<TemplateKey>,
+    queue: WorkQueue<TemplateKey>,
     /// What bindings hold of the fleet beside what it reports.
     occupancy: Mutex<Occupancy<TemplateKey>>,
     stopwatch: Stopwatch,
@@ -112,10 +112,79 @@ pub struct Controller {
     templates: RwLock<HashMap<Resource, Arc<Kind>>>,
     /// Cluster-wide override policies of which people were told that they do not fit, by name, as they were then.
     misfits: Mutex<HashMap<String, Weak<overrides::Policy>>>,
-    /// Watches of objects that have not been read for the first time.
-    unread: AtomicUsize,
+    /// Whether the informers have delivered the objects that existed at the start.
+    synced: AtomicBool,
     /// Who watches explanations hears there of what has a say in them.
     explained: Arc<Surroundings>,
+}
+
+impl evenkeel_runtime::Controller for Controller {
+    type Key = TemplateKey;
+    const NAME: &'static str = "propagation";
+    const CONCURRENCY: usize = CONCURRENCY;
+
+    async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<Self::Key> {
+        self.start_informers(runtime).await
+    }
+
+    fn priority(&self, key: &TemplateKey) -> i32 {
+        self.rank(key)
+    }
+
+    async fn reconcile(&self, key: TemplateKey) -> ReconcileResult {
+        if let Some(left) = self.rests.left(&key) {
+            return ReconcileResult::RequeueAfter(left);
+        }
+        self.metrics.turns.inc();
+        self.report_left_behind(&key).await;
+        let served = self.registry.table().find_resource(&key.resource).cloned();
+        let Some(kind) = served.or_else(|| self.templates.read().get(&key.resource).cloned())
+        else {
+            self.waiting.lock().forget(&key);
+            return ReconcileResult::Done;
+        };
+        let outcome = if key.resource == self.kinds.namespaces.resource() {
+            let begun = Instant::now();
+            let seen = self.see_to_namespace(key.name()).await;
+            self.rests.note(&key, begun.elapsed());
+            seen.map(|()| None)
+        } else {
+            self.see_to(&kind, &key).await
+        };
+        self.explained_anew(&key);
+        match outcome {
+            Ok(None) => ReconcileResult::Done,
+            Ok(Some(after)) => ReconcileResult::RequeueAfter(after),
+            Err(failure) if failure.reason == "Conflict" => {
+                tracing::debug!(template = ?key, error = %failure.message, "overtaken");
+                ReconcileResult::RequeueAfter(OVERTAKEN)
+            }
+            Err(failure) => {
+                tracing::warn!(template = ?key, error = %failure.message, "cannot propagate");
+                ReconcileResult::Failed
+            }
+        }
+    }
+}
+
+/// Keeps the caches of a replica that does not lead, so that it can serve explanations. It writes nothing.
+pub struct Standby(pub Arc<Controller>);
+
+impl evenkeel_runtime::Controller for Standby {
+    type Key = TemplateKey;
+    const NAME: &'static str = "propagation_standby";
+    const CONCURRENCY: usize = 1;
+
+    async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<Self::Key> {
+        self.0.start_informers(runtime).await
+    }
+
+    async fn reconcile(&self, key: TemplateKey) -> ReconcileResult {
+        // The leader records the events.
+        self.0.left_behind.lock().remove(&key);
+        self.0.explained_anew(&key);
+        ReconcileResult::Done
+    }
 }
 
 impl Controller {
@@ -147,7 +216,7 @@ impl Controller {
             skipped: SkippedNamespaces::default(),
             rejected: Mutex::default(),
             left_behind: Mutex::default(),
-            due: Due::default(),
+            queue: WorkQueue::default(),
             occupancy: Mutex::default(),
             stopwatch: Stopwatch::start(),
             waiting: Mutex::default(),
@@ -155,7 +224,7 @@ impl Controller {
             reserved: AtomicBool::default(),
             templates: RwLock::default(),
             misfits: Mutex::default(),
-            unread: AtomicUsize::new(1),
+            synced: AtomicBool::default(),
             explained: Arc::default(),
         }
     }
@@ -176,10 +245,7 @@ impl Controller {
 
     /// Whether everything has been read once. Nothing is decided before.
     pub fn is_synced(&self) -> bool {
-        self.policies.is_synced()
-            && self.overrides.is_synced()
-            && self.fleet.is_synced()
-            && self.unread.load(Ordering::Acquire) == 0
+        self.synced.load(Ordering::Acquire)
     }
 
     /// Counts there.
@@ -187,11 +253,6 @@ impl Controller {
     pub fn with_metrics(mut self, metrics: Metrics) -> Self {
         self.metrics = metrics;
         self
-    }
-
-    /// Templates that wait for their turn.
-    pub fn waiting(&self) -> usize {
-        self.due.len()
     }
 
     /// Remembers whether a template waits for room, or for override policies.
@@ -215,42 +276,7 @@ impl Controller {
         };
         let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
         self.metrics.waiting.set(count(number));
-        self.metrics.due.set(count(self.due.len()));
-    }
-
-    async fn turn(&self, key: TemplateKey) -> Turn {
-        if let Some(left) = self.rests.left(&key) {
-            return Turn::Again(left);
-        }
-        self.metrics.turns.inc();
-        self.report_left_behind(&key).await;
-        let served = self.registry.table().find_resource(&key.resource).cloned();
-        let Some(kind) = served.or_else(|| self.templates.read().get(&key.resource).cloned())
-        else {
-            self.waiting.lock().forget(&key);
-            return Turn::Done;
-        };
-        let outcome = if key.resource == self.kinds.namespaces.resource() {
-            let begun = Instant::now();
-            let seen = self.see_to_namespace(key.name()).await;
-            self.rests.note(&key, begun.elapsed());
-            seen.map(|()| None)
-        } else {
-            self.see_to(&kind, &key).await
-        };
-        self.explained_anew(&key);
-        match outcome {
-            Ok(None) => Turn::Done,
-            Ok(Some(after)) => Turn::Again(after),
-            Err(failure) if failure.reason == "Conflict" => {
-                tracing::debug!(template = ?key, error = %failure.message, "overtaken");
-                Turn::Again(OVERTAKEN)
-            }
-            Err(failure) => {
-                tracing::warn!(template = ?key, error = %failure.message, "cannot propagate");
-                Turn::Failed
-            }
-        }
+        self.metrics.due.set(count(self.queue.len()));
     }
 
     /// Carries out what is decided; after how long to look again.
@@ -282,13 +308,13 @@ impl Controller {
             .any(|new| rollouts.contains(new))
         {
             // A rollout may have ended between the snapshot and this registration.
-            self.due.mark(key.clone());
+            self.queue.add(key.clone());
         }
         let mut snapshot: Snapshot<'_> = rest;
         self.note_waiting(key, snapshot.priority.value(), snapshot.binding.as_ref());
         let (claim, binding) = (snapshot.claim.as_ref(), snapshot.binding.as_ref());
         let needs = self.needs_of(template.as_ref(), claim, binding);
-        self.due.mark_all(self.needs.set(key, &needs));
+        self.queue.add_all(self.needs.set(key, &needs));
         let (failover, open) = self.guard.situation();
         let now = clock::now();
         snapshot.template = template.as_ref();

@@ -88,7 +88,7 @@ impl Controller {
         }
         let Some(message) = rejected.values().next() else {
             self.rejected.lock().remove(key);
-            self.due.mark(key.clone());
+            self.queue.add(key.clone());
             return;
         };
         self.notify(snapshot, &Notice::warning("PropagationFailed", message))

@@ -1,12 +1,6 @@
 //! Policies in memory, parsed once per change: those of one namespaced kind and of its cluster-wide twin.
 
-use std::{
-    collections::{BTreeMap, HashSet},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_propagation::{
     binding::Claim,
@@ -15,10 +9,9 @@ use evenkeel_propagation::{
     template::Facts,
 };
 use evenkeel_shared::binding::ResourceBinding;
-use evenkeel_store::{EventKind, Object, Resource, Scope, Store};
+use evenkeel_store::{Event, EventKind, Object, Resource};
 use parking_lot::RwLock;
 use serde_json::Value;
-use tokio_util::sync::CancellationToken;
 
 /// A kind of policy, reduced to what is looked at.
 pub trait Known: Sized + PartialEq {
@@ -88,26 +81,17 @@ type ByNamespace<T> = BTreeMap<String, BTreeMap<String, Arc<T>>>;
 /// All policies of a kind.
 pub struct Follower<T> {
     known: RwLock<ByNamespace<T>>,
-    namespaced: AtomicBool,
-    wide: AtomicBool,
 }
 
 impl<T> Default for Follower<T> {
     fn default() -> Self {
         Self {
             known: RwLock::default(),
-            namespaced: AtomicBool::default(),
-            wide: AtomicBool::default(),
         }
     }
 }
 
 impl<T: Known> Follower<T> {
-    /// Whether both kinds have been read.
-    pub fn is_synced(&self) -> bool {
-        self.namespaced.load(Ordering::Acquire) && self.wide.load(Ordering::Acquire)
-    }
-
     /// Those that may concern something in a namespace: its own, and the cluster-wide ones. Empty: only these.
     pub fn in_namespace(&self, namespace: &str) -> Vec<Arc<T>> {
         let known = self.known.read();
@@ -126,83 +110,20 @@ impl<T: Known> Follower<T> {
         all.any(|policy| is_so(policy))
     }
 
-    /// Follows the store until `stop`; every change is told with the namespace (empty: cluster-wide) and the policy before and
-    /// after it.
-    pub async fn run(
-        &self,
-        store: Store,
-        stop: CancellationToken,
-        changed: impl Fn(&str, Option<&T>, Option<&T>),
-    ) {
-        let [namespaced, wide] = T::resources();
-        tokio::join!(
-            self.follow(&store, namespaced, false, &stop, &changed),
-            self.follow(&store, wide, true, &stop, &changed),
-        );
-    }
-
-    async fn follow(
-        &self,
-        store: &Store,
-        resource: Resource,
-        is_wide: bool,
-        stop: &CancellationToken,
-        changed: &impl Fn(&str, Option<&T>, Option<&T>),
-    ) {
-        let synced = if is_wide {
-            &self.wide
+    /// Applies an event. If the policy differs, calls `changed` with its namespace (empty if it is cluster-wide) and with its
+    /// old and its new state.
+    pub fn apply(&self, event: &Event, changed: impl Fn(&str, Option<&T>, Option<&T>)) {
+        let key = &event.object.key;
+        if event.kind == EventKind::Deleted {
+            let namespace = key.namespace().unwrap_or_default();
+            changed(
+                namespace,
+                self.remove(namespace, key.name()).as_deref(),
+                None,
+            );
         } else {
-            &self.namespaced
-        };
-        loop {
-            let (listing, mut watch) = store.list_and_watch(&Scope::all(resource.clone()));
-            for (namespace, name) in self.gone(is_wide, &listing.objects) {
-                let before = self.remove(&namespace, &name);
-                changed(&namespace, before.as_deref(), None);
-            }
-            for object in &listing.objects {
-                self.put(object, changed);
-            }
-            synced.store(true, Ordering::Release);
-            loop {
-                let event = tokio::select! {
-                    () = stop.cancelled() => return,
-                    event = watch.next() => event,
-                };
-                match event {
-                    None => return,
-                    Some(Err(_)) => break,
-                    Some(Ok(event)) if event.kind == EventKind::Deleted => {
-                        let key = &event.object.key;
-                        let namespace = key.namespace().unwrap_or_default();
-                        let before = self.remove(namespace, key.name());
-                        changed(namespace, before.as_deref(), None);
-                    }
-                    Some(Ok(event)) => self.put(&event.object, changed),
-                }
-            }
+            self.put(&event.object, &changed);
         }
-    }
-
-    /// The policies of a kind that are held here and are not among `present`.
-    fn gone(&self, is_wide: bool, present: &[Arc<Object>]) -> Vec<(String, String)> {
-        let present: HashSet<_> = present
-            .iter()
-            .map(|object| {
-                (
-                    object.key.namespace().unwrap_or_default(),
-                    object.key.name(),
-                )
-            })
-            .collect();
-        self.known
-            .read()
-            .iter()
-            .filter(|(namespace, _)| namespace.is_empty() == is_wide)
-            .flat_map(|(namespace, policies)| policies.keys().map(move |name| (namespace, name)))
-            .filter(|(namespace, name)| !present.contains(&(namespace.as_str(), name.as_str())))
-            .map(|(namespace, name)| (namespace.clone(), name.clone()))
-            .collect()
     }
 
     fn put(&self, object: &Object, changed: &impl Fn(&str, Option<&T>, Option<&T>)) {

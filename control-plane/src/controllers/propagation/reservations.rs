@@ -9,7 +9,7 @@ use evenkeel_placement::{
 };
 use evenkeel_propagation::{
     binding,
-    plan::{Draft, Plan, Snapshot},
+    plan::{self, Plan, Snapshot},
     status,
     template::Facts,
 };
@@ -33,9 +33,9 @@ impl Controller {
         changes: u64,
         now: Timestamp,
     ) -> Option<Plan> {
-        let draft = Draft::new(snapshot, now);
+        let template = plan::interpret(snapshot, now);
         let claim = snapshot.claim.as_ref();
-        let groups = draft
+        let groups = template
             .facts()
             .zip(claim)
             .and_then(|(facts, claim)| binding::groups(facts, &claim.spec.placement));
@@ -54,10 +54,11 @@ impl Controller {
         };
         let held = occupancy.withdraw(key);
         snapshot.others = occupancy.others(&held, namespace, groups.as_ref());
-        let chosen = draft.choose(snapshot);
+        let scheduled = plan::schedule(snapshot, &template);
+        let placed = scheduled.map(|scheduled| plan::adjust_for_evictions(snapshot, scheduled));
         // The account is shared with it: it is let go of before it is written.
         snapshot.others = Others::default();
-        let next = chosen.as_ref().map(|chosen| &chosen.binding);
+        let next = placed.as_ref().map(|placed| &placed.binding);
         let standing = snapshot.binding.as_ref();
         let mut waiting = self.waiting.lock();
         waiting.look(key, room);
@@ -79,15 +80,15 @@ impl Controller {
             Some(binding) => held_by(binding, |holding| occupancy.put(key, held, holding, moment)),
         };
         drop(occupancy);
-        self.due.mark_all(concerned);
-        Some(draft.complete(snapshot, chosen))
+        self.queue.add_all(concerned);
+        Some(plan::render_and_aggregate(snapshot, template, placed))
     }
 
     /// Notes what a binding holds as it is in the store; `None`: it is gone.
     pub(super) fn note_binding(&self, key: &TemplateKey, binding: Option<&ResourceBinding>) {
         let mut occupancy = self.occupancy.lock();
         let Some(binding) = binding else {
-            self.due.mark_all(occupancy.remove(key));
+            self.queue.add_all(occupancy.remove(key));
             return;
         };
         let held = occupancy.withdraw(key);

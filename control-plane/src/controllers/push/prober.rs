@@ -10,7 +10,7 @@ use std::{
 
 use evenkeel_api::{Server, kind::Kind, loopback::Client, patch::merge, status::Failure};
 use evenkeel_member::status::{probe::probe, report::Report};
-use evenkeel_runtime::{queue, queue::Turn};
+use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{
     cluster::Cluster,
     health,
@@ -26,7 +26,6 @@ use prometheus_client::{
 };
 use serde_json::Value;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
 use super::{
     connection::{Credentials, Reach, ReachError, is_push},
@@ -150,6 +149,48 @@ impl Watched {
     }
 }
 
+impl evenkeel_runtime::Controller for Prober {
+    type Key = Arc<str>;
+    const NAME: &'static str = "push";
+    const CONCURRENCY: usize = CONCURRENCY;
+
+    async fn start(self: &Arc<Self>, _: &Runtime) -> WorkQueue<Self::Key> {
+        self.fleet.subscribe()
+    }
+
+    async fn reconcile(&self, name: Arc<str>) -> ReconcileResult {
+        let found = self.store.get(&Key::new(fleet::resource(), None, &name));
+        let cluster = found.as_ref().and_then(|object| read(object));
+        let (Some(object), Some(cluster)) = (found, cluster) else {
+            self.watched.lock().remove(&name);
+            return ReconcileResult::Done;
+        };
+        // One that is being deleted is looked after until it is gone: its copies are to go first.
+        if !is_push(&cluster.spec) {
+            self.watched.lock().remove(&name);
+            return ReconcileResult::Done;
+        }
+        let known = self.watched.lock().remove(&name);
+        let uid = cluster.metadata.uid.clone().unwrap_or_default();
+        let mut watched = match known.filter(|watched| watched.uid == uid) {
+            Some(watched) => watched,
+            None => Watched::begin(&cluster, uid),
+        };
+        let reach = Reach::of(&cluster.spec);
+        let wait = self.wait(&name, &reach, &watched);
+        let next = if wait.is_zero() {
+            watched.probed = Some((Instant::now(), reach.clone()));
+            self.look(&name, &cluster, &object, reach, &mut watched)
+                .await;
+            watched.pace(self.knobs.period)
+        } else {
+            wait
+        };
+        self.watched.lock().insert(name, watched);
+        ReconcileResult::RequeueAfter(next)
+    }
+}
+
 impl Prober {
     pub fn new(
         server: Arc<Server>,
@@ -171,46 +212,6 @@ impl Prober {
             began: Instant::now(),
             watched: Mutex::default(),
         }
-    }
-
-    /// Probes until `stop`.
-    pub async fn run(&self, stop: CancellationToken) {
-        let due = self.fleet.subscribe();
-        queue::run(due, CONCURRENCY, stop, |name| self.turn(name)).await;
-        // Another process may lead by now, and have its own residents.
-        self.watched.lock().clear();
-    }
-
-    async fn turn(&self, name: Arc<str>) -> Turn {
-        let found = self.store.get(&Key::new(fleet::resource(), None, &name));
-        let cluster = found.as_ref().and_then(|object| read(object));
-        let (Some(object), Some(cluster)) = (found, cluster) else {
-            self.watched.lock().remove(&name);
-            return Turn::Done;
-        };
-        // One that is being deleted is looked after until it is gone: its copies are to go first.
-        if !is_push(&cluster.spec) {
-            self.watched.lock().remove(&name);
-            return Turn::Done;
-        }
-        let known = self.watched.lock().remove(&name);
-        let uid = cluster.metadata.uid.clone().unwrap_or_default();
-        let mut watched = match known.filter(|watched| watched.uid == uid) {
-            Some(watched) => watched,
-            None => Watched::begin(&cluster, uid),
-        };
-        let reach = Reach::of(&cluster.spec);
-        let wait = self.wait(&name, &reach, &watched);
-        let next = if wait.is_zero() {
-            watched.probed = Some((Instant::now(), reach.clone()));
-            self.look(&name, &cluster, &object, reach, &mut watched)
-                .await;
-            watched.pace(self.knobs.period)
-        } else {
-            wait
-        };
-        self.watched.lock().insert(name, watched);
-        Turn::Again(next)
     }
 
     /// How long its next probe has to wait. The clusters that are there at the start are spread over the first period;

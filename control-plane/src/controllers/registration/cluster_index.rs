@@ -3,7 +3,8 @@
 use std::{collections::HashMap, sync::Arc};
 
 use evenkeel_api::auth::bootstrap;
-use evenkeel_store::{EventKind, Key, Object, Resource, Scope, Store};
+use evenkeel_runtime::Informer;
+use evenkeel_store::{EventKind, Key, Object, Resource, Store};
 use jiff::Timestamp;
 use parking_lot::RwLock;
 use serde::Deserialize;
@@ -101,48 +102,23 @@ impl FleetView {
         store: &Store,
         stop: CancellationToken,
     ) -> (Arc<Self>, impl Future<Output = ()> + Send + 'static) {
-        let scope = Scope::all(clusters());
-        let (listing, mut watch) = store.list_and_watch(&scope);
+        let mut informer = Informer::new(store, clusters());
         let mut state = State::default();
-        listing
-            .objects
-            .iter()
-            .for_each(|cluster| state.put(cluster));
+        for event in informer.take_initial_events() {
+            state.put(&event.object);
+        }
         let view = Arc::new(Self {
             store: store.clone(),
             removals: Removals::new(store.clone()),
             state: RwLock::new(state),
         });
-        let (follower, store) = (Arc::clone(&view), store.clone());
+        let index = Arc::clone(&view);
+        let sync = informer.run(move |event| match event.kind {
+            EventKind::Deleted => index.state.write().remove(event.object.key.name()),
+            _ => index.state.write().put(&event.object),
+        });
         let follow = async move {
-            loop {
-                let event = tokio::select! {
-                    () = stop.cancelled() => return,
-                    event = watch.next() => event,
-                };
-                match event {
-                    None => return,
-                    Some(Ok(event)) => {
-                        let mut state = follower.state.write();
-                        if event.kind == EventKind::Deleted {
-                            state.remove(event.object.key.name());
-                        } else {
-                            state.put(&event.object);
-                        }
-                    }
-                    Some(Err(_)) => {
-                        let (listing, again) = store.list_and_watch(&scope);
-                        watch = again;
-                        let mut state = follower.state.write();
-                        state.ids.clear();
-                        state.names.clear();
-                        listing
-                            .objects
-                            .iter()
-                            .for_each(|cluster| state.put(cluster));
-                    }
-                }
-            }
+            stop.run_until_cancelled(sync).await;
         };
         (view, follow)
     }

@@ -9,11 +9,12 @@ use evenkeel_api::{
     loopback::{Client, Preconditions},
     status::Failure,
 };
+use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{identity::cluster_of_user, well_known::CONTROL_PLANE_MANAGER};
-use evenkeel_store::{EventKind, Resource, Scope};
+use evenkeel_store::{Event, EventKind};
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     CertificateRequest,
@@ -52,7 +53,13 @@ pub async fn run(enrolment: Enrolment, stop: CancellationToken) {
         requests: Arc::clone(requests),
         secrets: Arc::clone(secrets),
     };
-    controller.run(stop).await;
+    let runtime = controller
+        .enrolment
+        .client
+        .server()
+        .runtime(TaskTracker::new(), stop.child_token());
+    runtime.spawn(controller);
+    runtime.join().await;
 }
 
 struct Controller {
@@ -61,52 +68,62 @@ struct Controller {
     secrets: Arc<Kind>,
 }
 
-impl Controller {
-    async fn run(&self, stop: CancellationToken) {
-        let scope = Scope::all(Resource::new(
-            "certificates.k8s.io",
-            "certificatesigningrequests",
-        ));
-        let store = self.enrolment.client.server().store().clone();
-        let mut watch = store.list_and_watch(&scope).1;
-        let mut sweep = tokio::time::interval(SWEEP);
-        sweep.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        loop {
-            tokio::select! {
-                () = stop.cancelled() => return,
-                _ = sweep.tick() => self.sweep().await,
-                event = watch.next() => match event {
-                    None => return,
-                    Some(Ok(event)) if event.kind == EventKind::Deleted => {
-                        self.enrolment.fleet.release(event.object.key.name());
-                    }
-                    Some(Ok(event)) => match serde_json::from_slice(&event.object.json) {
-                        Ok(object) => self.advance(object).await,
-                        Err(error) => tracing::warn!(key = ?event.object.key, %error, "unreadable request"),
-                    },
-                    Some(Err(_)) => {
-                        watch = store.list_and_watch(&scope).1;
-                        self.sweep().await;
-                    }
-                },
+/// What the controller reconciles.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+enum Item {
+    /// The CertificateSigningRequest of this name.
+    Request(String),
+    /// All bootstrap tokens.
+    Tokens,
+}
+
+impl evenkeel_runtime::Controller for Controller {
+    type Key = Item;
+    const NAME: &'static str = "registration";
+    /// Two requests for one cluster name must not be approved side by side.
+    const CONCURRENCY: usize = 1;
+
+    async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<Self::Key> {
+        let queue = WorkQueue::default();
+        queue.add(Item::Tokens);
+        let (this, changes) = (Arc::clone(self), queue.clone());
+        // Claims are recorded here, in the order of the writes, so that no request is approved before an earlier claim is known.
+        let request_changed = move |event: &Event| {
+            let name = event.object.key.name();
+            if event.kind == EventKind::Deleted {
+                this.enrolment.fleet.release(name);
+            } else if let Ok(request) = serde_json::from_slice(&event.object.json) {
+                this.remember(&request);
             }
-        }
+            changes.add(Item::Request(name.to_owned()));
+        };
+        runtime
+            .watch(self.requests.resource(), request_changed)
+            .await;
+        queue
     }
 
-    async fn sweep(&self) {
-        match self.enrolment.client.list(&self.requests, None, "").await {
-            Ok(requests) => {
-                for request in requests {
-                    self.advance(request).await;
+    async fn reconcile(&self, item: Item) -> ReconcileResult {
+        match item {
+            Item::Tokens => self.remove_expired_tokens().await,
+            Item::Request(name) => {
+                match self.enrolment.client.get(&self.requests, None, &name).await {
+                    Ok(request) => self.advance(request).await,
+                    Err(error) if error.code.as_u16() == 404 => {
+                        self.enrolment.fleet.release(&name);
+                        return ReconcileResult::Done;
+                    }
+                    Err(error) => {
+                        tracing::warn!(error = %error.message, "failed to read a certificate signing request")
+                    }
                 }
             }
-            Err(error) => {
-                tracing::warn!(error = %error.message, "cannot list certificate requests");
-            }
         }
-        self.remove_expired_tokens().await;
+        ReconcileResult::RequeueAfter(SWEEP)
     }
+}
 
+impl Controller {
     /// Takes a request as far as it goes now.
     async fn advance(&self, mut object: Value) {
         for _ in 0..STEPS {

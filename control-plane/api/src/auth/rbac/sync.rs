@@ -2,7 +2,8 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use evenkeel_store::{EventKind, Object, Resource, Scope, Store, Watch};
+use evenkeel_runtime::Informer;
+use evenkeel_store::{EventKind, Object, Resource, Store};
 use serde::de::DeserializeOwned;
 use tokio_util::sync::CancellationToken;
 
@@ -16,23 +17,19 @@ const SETTLE: Duration = Duration::from_millis(5);
 
 /// One of the four kinds: what is there, and what changes.
 struct Table<T> {
-    store: Store,
-    scope: Scope,
-    watch: Watch,
+    informer: Informer,
     objects: BTreeMap<Arc<str>, T>,
 }
 
 impl<T: DeserializeOwned> Table<T> {
     fn open(store: &Store, plural: &str) -> Self {
-        let scope = Scope::all(Resource::new(GROUP, plural));
-        let (listing, watch) = store.list_and_watch(&scope);
         let mut table = Self {
-            store: store.clone(),
-            scope,
-            watch,
+            informer: Informer::new(store, Resource::new(GROUP, plural)),
             objects: BTreeMap::new(),
         };
-        listing.objects.iter().for_each(|object| table.put(object));
+        for event in table.informer.take_initial_events() {
+            table.put(&event.object);
+        }
         table
     }
 
@@ -51,24 +48,15 @@ impl<T: DeserializeOwned> Table<T> {
 
     /// Waits for a change and takes it. `false`: the store is closed.
     async fn follow(&mut self) -> bool {
-        match self.watch.next().await {
-            None => false,
-            Some(Ok(event)) => {
-                if event.kind == EventKind::Deleted {
-                    self.objects.remove(&event.object.key.path);
-                } else {
-                    self.put(&event.object);
-                }
-                true
-            }
-            Some(Err(_)) => {
-                let (listing, watch) = self.store.list_and_watch(&self.scope);
-                self.watch = watch;
-                self.objects.clear();
-                listing.objects.iter().for_each(|object| self.put(object));
-                true
-            }
+        let Some(event) = self.informer.next_event().await else {
+            return false;
+        };
+        if event.kind == EventKind::Deleted {
+            self.objects.remove(&event.object.key.path);
+        } else {
+            self.put(&event.object);
         }
+        true
     }
 }
 

@@ -15,7 +15,7 @@ mod quota;
 mod resize;
 mod secret;
 mod service;
-mod service_account;
+pub(crate) mod service_account;
 mod volumes;
 
 use std::sync::Arc;

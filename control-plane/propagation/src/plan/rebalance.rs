@@ -20,7 +20,8 @@ use evenkeel_shared::{
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::{
+use super::scheduler::Scheduler;
+use crate::failover::{
     Gate, SPREAD_REASON, Situation,
     eviction::{Move, Moved, Stage, What},
     observed::Scene,
@@ -179,14 +180,14 @@ fn few(replicas: i32) -> u64 {
 }
 
 /// What rebalancing makes of a decision. The binding has the clusters of before, without what a move has added.
-pub fn decide(
+pub(super) fn decide(
     binding: &mut ResourceBinding,
     mut memory: Memory,
     mut moved: Moved,
     asked_anew: bool,
     scene: Scene<'_>,
     situation: Situation,
-    balance: impl Fn(&ResourceBinding, u64) -> Balance,
+    scheduler: &Scheduler<'_>,
 ) -> Moved {
     let wanted = binding.spec.placement.as_ref().is_some_and(|placement| {
         let spreads = !placement.topology_spread_constraints.is_empty()
@@ -212,7 +213,6 @@ pub fn decide(
     } else if let Some(settling) = settling {
         let mut names = binding.spec.clusters.iter().map(|target| &*target.name);
         if at_rest && names.all(|name| scene.is_well(name)) {
-            let look = |few| balance(binding, few);
             begin(
                 &mut memory,
                 &mut moved,
@@ -220,7 +220,7 @@ pub fn decide(
                 settling,
                 scene,
                 situation,
-                look,
+                scheduler,
             );
         }
     } else {
@@ -284,9 +284,9 @@ fn begin(
     settling: i64,
     scene: Scene<'_>,
     situation: Situation,
-    balance: impl Fn(u64) -> Balance,
+    scheduler: &Scheduler<'_>,
 ) {
-    let violation = match balance(0) {
+    let violation = match scheduler.balance(binding, 0) {
         Balance::Violated(violation) => violation,
         Balance::Kept => {
             *memory = Memory::default();
@@ -331,7 +331,7 @@ fn begin(
         moved.gated = true;
         return;
     }
-    let better = match balance(few(binding.spec.replicas)) {
+    let better = match scheduler.balance(binding, few(binding.spec.replicas)) {
         Balance::Violated(Violation { better, .. }) => better,
         Balance::Unknown | Balance::Kept => return,
     };

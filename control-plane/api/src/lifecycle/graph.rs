@@ -1,0 +1,174 @@
+//! The garbage collector's graph: the dependents of each owner, kept current by an informer for every stored kind.
+
+use std::{
+    collections::{HashMap, HashSet, VecDeque},
+    task::{Context, Poll, ready},
+};
+
+use evenkeel_runtime::{Informer, Update, WorkQueue};
+use evenkeel_store::{EventKind, Key, Object, Resource};
+use futures::{StreamExt, stream::SelectAll};
+use serde_json::Value;
+
+use crate::{kind::Storage, object::meta, server::Server};
+
+#[derive(Default)]
+pub(super) struct Graph {
+    /// The objects that a change concerns.
+    pub queue: WorkQueue<Key>,
+    watched: HashSet<Resource>,
+    informers: SelectAll<Informer>,
+    /// Updates that were taken from the informers and are not applied yet.
+    backlog: VecDeque<Update>,
+    dependents: Dependents,
+    /// Owners in foreground deletion, each under one dependent that blocks it. The owner waits at least until that one changes.
+    blocked_owners: HashMap<Key, HashSet<Key>>,
+}
+
+impl Graph {
+    /// Starts informers for the kinds that have none yet.
+    pub fn watch_new_kinds(&mut self, server: &Server) {
+        for kind in &server.registry().table().kinds {
+            if matches!(kind.storage, Storage::Stored) && self.watched.insert(kind.resource()) {
+                let mut informer = Informer::new(server.store(), kind.resource());
+                let events = informer.take_initial_events().into_iter();
+                self.backlog.extend(events.map(Update::Changed));
+                self.informers.push(informer);
+            }
+        }
+    }
+
+    /// Applies one change, or waits for one.
+    pub fn poll_change(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.backlog.is_empty() {
+            match ready!(self.informers.poll_next_unpin(cx)) {
+                Some(update) => self.backlog.push_back(update),
+                None => return Poll::Pending,
+            }
+        }
+        self.apply_next();
+        Poll::Ready(())
+    }
+
+    /// Takes every change that a read of the store shows now. Each informer is asked, since a change can be read before its
+    /// watcher is woken.
+    pub fn fetch_backlog(&mut self, server: &Server) {
+        self.watch_new_kinds(server);
+        for informer in &mut self.informers {
+            self.backlog
+                .extend(std::iter::from_fn(|| informer.try_next()));
+        }
+    }
+
+    /// Applies one change of the backlog. Returns `false` if the backlog is empty.
+    pub fn apply_next(&mut self) -> bool {
+        match self.backlog.pop_front() {
+            None => {
+                self.backlog.shrink_to(16);
+                return false;
+            }
+            // An owner or a blocking dependent may have come and gone unseen.
+            Some(Update::Relisted) => {
+                let blocked = std::mem::take(&mut self.blocked_owners)
+                    .into_values()
+                    .flatten();
+                self.queue
+                    .add_all(self.dependents.owners.keys().cloned().chain(blocked));
+            }
+            Some(Update::Changed(event)) if event.kind == EventKind::Deleted => {
+                self.remove(&event.object)
+            }
+            // A lease renewal is a volatile write, which keeps its revision and its owners.
+            Some(Update::Changed(event))
+                if event
+                    .previous
+                    .as_ref()
+                    .is_some_and(|old| old.revision == event.object.revision) => {}
+            Some(Update::Changed(event)) => self.put(&event.object),
+        }
+        true
+    }
+
+    pub fn dependents_of(&self, owner_uid: &str) -> Vec<Key> {
+        self.dependents.of(owner_uid)
+    }
+
+    /// Enqueues `owner` when `dependent` next changes.
+    pub fn wait_for(&mut self, dependent: &Key, owner: &Key) {
+        let owners = self.blocked_owners.entry(dependent.clone()).or_default();
+        owners.insert(owner.clone());
+    }
+
+    fn wake_owners(&mut self, dependent: &Key) {
+        if let Some(owners) = self.blocked_owners.remove(dependent) {
+            self.queue.add_all(owners);
+        }
+    }
+
+    fn put(&mut self, object: &Object) {
+        self.wake_owners(&object.key);
+        let text = std::str::from_utf8(&object.json).unwrap_or_default();
+        if text.contains("\"ownerReferences\"") {
+            let value: Value = serde_json::from_slice(&object.json).unwrap_or_default();
+            let owners = meta::list(&value, "ownerReferences").iter();
+            let uids = owners.filter_map(|owner| owner["uid"].as_str().map(str::to_owned));
+            self.dependents.set(&object.key, uids.collect());
+        } else {
+            self.dependents.remove(&object.key);
+            if !text.contains("\"deletionTimestamp\"") {
+                return;
+            }
+        }
+        self.queue.add(object.key.clone());
+    }
+
+    fn remove(&mut self, object: &Object) {
+        self.wake_owners(&object.key);
+        self.dependents.remove(&object.key);
+        let value: Value = serde_json::from_slice(&object.json).unwrap_or_default();
+        self.queue.add_all(self.dependents.of(meta::uid(&value)));
+    }
+}
+
+/// Owner references in both directions. An owner is identified by its UID.
+#[derive(Default)]
+struct Dependents {
+    by_owner: HashMap<String, HashSet<Key>>,
+    owners: HashMap<Key, Vec<String>>,
+}
+
+impl Dependents {
+    fn set(&mut self, key: &Key, owners: Vec<String>) {
+        self.remove(key);
+        if owners.is_empty() {
+            return;
+        }
+        for owner in &owners {
+            self.by_owner
+                .entry(owner.clone())
+                .or_default()
+                .insert(key.clone());
+        }
+        self.owners.insert(key.clone(), owners);
+    }
+
+    fn remove(&mut self, key: &Key) {
+        for owner in self.owners.remove(key).unwrap_or_default() {
+            if let Some(keys) = self.by_owner.get_mut(&owner) {
+                keys.remove(key);
+                if keys.is_empty() {
+                    self.by_owner.remove(&owner);
+                }
+            }
+        }
+    }
+
+    fn of(&self, owner: &str) -> Vec<Key> {
+        self.by_owner
+            .get(owner)
+            .into_iter()
+            .flatten()
+            .cloned()
+            .collect()
+    }
+}

@@ -1,0 +1,70 @@
+//! Reads from a resource template what the later stages need.
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+use serde_json::Value;
+
+use super::{
+    Snapshot, rebalance,
+    works::{Works, unwritten, works_of},
+};
+use crate::{binding, template::Facts};
+
+/// A resource template at the time of a plan.
+pub struct Interpreted<'a> {
+    /// The template, unless it is deleted, terminating or in a skipped namespace.
+    pub(super) template: Option<(&'a Value, Facts)>,
+    /// Whether the template is to be propagated, and no earlier binding has to be deleted first.
+    pub(super) is_schedulable: bool,
+    /// The Works of the current binding. They are rendered early only while a replacement is awaited.
+    pub(super) works: Option<Works>,
+    /// The clusters whose Work is not yet as in `works`. Their status does not count for an eviction.
+    pub(super) outdated: BTreeSet<String>,
+    pub(super) now: Timestamp,
+}
+
+/// Interprets the template of a snapshot.
+pub fn interpret<'a>(snapshot: &Snapshot<'a>, now: Timestamp) -> Interpreted<'a> {
+    let template = snapshot.template.map(|object| (object, Facts::of(object)));
+    let template = template
+        .filter(|(_, facts)| !facts.terminating && !snapshot.skipped.contains(&facts.namespace));
+    let is_schedulable = template.as_ref().is_some_and(|(_, facts)| {
+        snapshot.binding.as_ref().is_none_or(|current| {
+            current.metadata.deletion_timestamp.is_none()
+                && !binding::has_former_owner(current, facts)
+        })
+    });
+    Interpreted::new(snapshot, template, is_schedulable, now)
+}
+
+impl<'a> Interpreted<'a> {
+    pub(super) fn new(
+        snapshot: &Snapshot<'a>,
+        template: Option<(&'a Value, Facts)>,
+        is_schedulable: bool,
+        now: Timestamp,
+    ) -> Self {
+        let awaits_replacement = snapshot.binding.as_ref().filter(|current| {
+            is_schedulable
+                && (!current.spec.graceful_eviction_tasks.is_empty() || rebalance::moves(current))
+        });
+        let works = template.as_ref().zip(awaits_replacement);
+        let works = works.map(|((object, _), current)| works_of(snapshot, object, current, now));
+        Self {
+            template,
+            is_schedulable,
+            outdated: works
+                .as_ref()
+                .map(|works| unwritten(&works.steps))
+                .unwrap_or_default(),
+            works,
+            now,
+        }
+    }
+
+    /// Returns what is known of the template, if it is to be propagated.
+    pub fn facts(&self) -> Option<&Facts> {
+        self.template.as_ref().map(|(_, facts)| facts)
+    }
+}
