@@ -14,7 +14,6 @@ use evenkeel_api::{
         body, path,
         path::Route,
         query::{ListOptions, Query, WriteOptions},
-        syntax,
         token::Token,
     },
     schema::{Schemas, TypeRef},
@@ -109,11 +108,9 @@ pub fn selector(bytes: &[u8]) {
     }
 }
 
-/// Bodies: JSON is refused exactly when there is something to say about it.
+/// Request bodies: neither parser panics.
 pub fn object(bytes: &[u8]) {
-    if body::json(bytes).is_ok() {
-        assert_eq!(syntax::problem(bytes), None);
-    }
+    let _ = body::json(bytes);
     let _ = body::yaml(bytes);
 }
 

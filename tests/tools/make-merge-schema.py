@@ -48,7 +48,7 @@ def main():
     cut = sys.argv.index("--")
     paths, kinds = sys.argv[1:cut], sys.argv[cut + 1:]
     here = os.path.dirname(os.path.abspath(__file__))
-    known = json.load(gzip.open(os.path.join(here, "merge-schema.json.gz")))
+    known = json.load(gzip.open(os.path.join(here, "../../control-plane/kinds/src/merge-schema.json.gz")))
     schemas, todo = {}, []
     for path in paths:
         schemas.update(json.load(open(path))["components"]["schemas"])

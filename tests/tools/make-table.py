@@ -109,20 +109,6 @@ def form(at, go):
     return full
 
 
-def named(at, go):
-    """The name of a Go type in the words of an error, when its form does not tell it."""
-    if go.startswith("[]"):
-        of = named(at, go[2:])
-        return of and "[]" + of
-    if go.startswith("map["):
-        return None
-    if "." in go:
-        alias, name = go.split(".")
-        where = at.imports[alias]
-        return None if where == "types" or where not in packages else named(packages[where], name)
-    return f"{at.name.split('.')[-1]}.{go}" if go in at.aliases else None
-
-
 def message(at, name):
     full = f"{at.name}.{name}"
     if full in lines:
@@ -152,8 +138,7 @@ def message(at, name):
             mark = "+"
         else:
             mark = ""
-        of = named(at, go.lstrip("*"))
-        fields.append((int(tag[1]), f"{tag[1]}:{json[1] or '~'}:{mark}{kind}" + (f"={of}" if of else "")))
+        fields.append((int(tag[1]), f"{tag[1]}:{json[1] or '~'}:{mark}{kind}"))
     lines[full] = " ".join(text for _, text in fields)
 
 
@@ -166,7 +151,7 @@ print("""# The messages of Kubernetes' own kinds, one a line: its name, then num
 # I integer or string, R JSON, L a named list of strings, else a message's name; before it: [] list, {} map with string
 # keys; before that: * may be absent (so that zero is a value), ? the same and null in JSON then, ! is there also when it
 # is zero, + the same in JSON only.
-# After it: = and the name of its Go type, where that has one of its own. The field name ~ means that the message's
+# The field name ~ means that the message's
 # fields are in place, | that the field is the whole of its message in JSON.
 # Derived from k8s.io/api and k8s.io/apimachinery (Apache-2.0) by make-table.py.""")
 for name in sorted(lines):

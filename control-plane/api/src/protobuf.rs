@@ -96,7 +96,7 @@ impl Decoder {
     /// which value is of another type.
     pub fn settle(self, object: &mut Value) -> Result<(), String> {
         if let Some(message) = self.message() {
-            builtin::read(message, object).map_err(|mismatch| mismatch.json)?;
+            builtin::read(message, object).map_err(|mismatch| mismatch.to_string())?;
             builtin::complete(message, object, false);
         }
         Ok(())

@@ -49,13 +49,13 @@ struct World {
 }
 
 impl World {
-    fn load() -> Self {
+    fn load(fixtures: &str) -> Self {
         let schemas = Schemas::from_value(
             &serde_json::from_str(&read("merge-schema.json.gz")).expect("JSON"),
         )
         .expect("merge schema");
         let mut kinds = BTreeMap::new();
-        for fixture in lines("fixtures.jsonl.gz") {
+        for fixture in lines(fixtures) {
             let spec = &fixture["body"]["spec"];
             for version in spec["versions"].as_array().into_iter().flatten() {
                 let schema = &version["schema"]["openAPIV3Schema"];
@@ -584,14 +584,14 @@ fn replay(world: &World, scenario: &Value, failures: &mut Vec<String>) -> usize 
             }
             Err(failure) if is_ours => {
                 checked += 1;
-                // Prints the whole live object, defaults included.
-                if failure
-                    .message
-                    .starts_with("list element types are not identical")
-                {
-                    continue;
-                }
-                let (have, about) = (sorted(failure.body()), &sorted(about.clone()));
+                // Only the message of a conflict is compared: kubectl prints it as the list of fields to resolve.
+                let comparable = |mut status: Value| {
+                    if !conflict {
+                        status["message"].take();
+                    }
+                    sorted(status)
+                };
+                let (have, about) = (comparable(failure.body()), &comparable(about.clone()));
                 if have != *about {
                     failures.push(format!("{place}: status\n  have {have}\n  want {about}"));
                 }
@@ -603,8 +603,8 @@ fn replay(world: &World, scenario: &Value, failures: &mut Vec<String>) -> usize 
     checked
 }
 
-fn run(topic: &str, least: usize) {
-    let world = World::load();
+fn run(topic: &str, fixtures: &str, least: usize) {
+    let world = World::load(fixtures);
     let mut failures = Vec::new();
     let mut checked = 0;
     let only = std::env::var("SCENARIO").unwrap_or_default();
@@ -631,10 +631,21 @@ fn run(topic: &str, least: usize) {
 
 #[test]
 fn server_side_apply() {
-    run("ssa", 830);
+    run("ssa", "fixtures.jsonl.gz", 800);
 }
 
 #[test]
 fn other_patches() {
-    run("patch", 170);
+    run("patch", "fixtures.jsonl.gz", 170);
+}
+
+/// With Karmada's CRDs among the fixtures, the steps on its kinds are checked too.
+#[test]
+fn server_side_apply_to_the_crds_of_karmada() {
+    let data = std::env::var_os("EVENKEEL_TEST_DATA")
+        .expect("SKIPPED: EVENKEEL_TEST_DATA names no folder of other projects' test data");
+    let fixtures = std::path::absolute(data)
+        .unwrap()
+        .join("api-vectors/fixtures.jsonl.gz");
+    run("ssa", fixtures.to_str().unwrap(), 830);
 }

@@ -159,3 +159,46 @@ fn drop_within(value: &mut Value) {
         _ => {}
     }
 }
+
+/// Names the first fields in which two values differ, for an error about an immutable value.
+pub fn changed_fields(old: &Value, new: &Value) -> String {
+    fn collect(path: &str, old: &Value, new: &Value, paths: &mut Vec<String>) {
+        match (old, new) {
+            _ if old == new || paths.len() == 10 => {}
+            (Value::Object(old_fields), Value::Object(new_fields)) => {
+                let added = new_fields
+                    .keys()
+                    .filter(|name| !old_fields.contains_key(*name));
+                for name in old_fields.keys().chain(added) {
+                    collect(&format!("{path}.{name}"), &old[name], &new[name], paths);
+                }
+            }
+            (Value::Array(old), Value::Array(new)) if old.len() == new.len() => {
+                for (index, (old, new)) in old.iter().zip(new).enumerate() {
+                    collect(&format!("{path}[{index}]"), old, new, paths);
+                }
+            }
+            _ => paths.push(path.trim_start_matches('.').to_owned()),
+        }
+    }
+    let mut paths = Vec::new();
+    collect("", old, new, &mut paths);
+    format!("changed fields: {}", paths.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changed_fields_are_named_by_their_paths() {
+        let old =
+            serde_json::json!({"containers": [{"name": "a", "args": ["x"]}], "gone": 1, "same": 1});
+        let new =
+            serde_json::json!({"containers": [{"name": "b", "args": []}], "new": 1, "same": 1});
+        assert_eq!(
+            changed_fields(&old, &new),
+            "changed fields: containers[0].args, containers[0].name, gone, new"
+        );
+    }
+}

@@ -16,7 +16,6 @@ mod builtin;
 mod column;
 mod field_errors;
 pub mod fleet;
-mod internal;
 mod json;
 mod print;
 pub mod schema;
@@ -52,7 +51,7 @@ pub fn service_accounts(tokens: Subresource) -> Kind {
 
 /// The OpenAPI schemas of Kubernetes' own kinds.
 pub fn definitions() -> Definitions {
-    Definitions::of_program(include_bytes!("openapi.txt.gz"))
+    Definitions::of_program(include_bytes!(concat!(env!("OUT_DIR"), "/openapi.txt.gz")))
 }
 
 /// How attributes are read when a store is opened that holds these kinds.

@@ -13,7 +13,9 @@ use serde_json::{Value, json};
 use super::clouds::{CLUSTER, Ground};
 
 fn recorded(name: &str) -> Value {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("data/hosted");
+    let data = std::env::var_os("EVENKEEL_TEST_DATA")
+        .expect("SKIPPED: EVENKEEL_TEST_DATA names no folder of other projects' test data");
+    let folder = PathBuf::from(data).join("hosted");
     let path = folder.join(format!("{name}.json"));
     let text = std::fs::read(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     serde_json::from_slice(&text).unwrap()

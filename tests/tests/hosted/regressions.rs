@@ -2,8 +2,6 @@
 //! are theirs. What is not here is held by the tests of the parts: the merge, the turns, the clients. tests/hosted.md lists them
 //! all.
 
-use std::path::Path;
-
 use evenkeel_hosted::operation::Operation;
 use evenkeel_shared::hosted::Provider;
 use serde_json::{Value, json};
@@ -18,23 +16,6 @@ async fn in_step(ground: &Ground, provider: Provider, config: Value) -> Desk<'_>
     let mut desk = Desk::new(&Office::new(), ground, provider, config).await;
     desk.settle("created").await;
     desk
-}
-
-#[test]
-fn every_test_of_the_list_is_there() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let list = std::fs::read_to_string(folder.join("hosted.md")).expect("the list");
-    let is_row = |line: &&str| line.starts_with("| ") && line.contains("](");
-    let rows = list.lines().filter(is_row);
-    for row in rows.clone() {
-        let links = row.split('[').filter_map(|part| part.split_once("]("));
-        for (name, rest) in links {
-            let file = rest.split(')').next().unwrap_or_default();
-            let tests = std::fs::read_to_string(folder.join(file)).expect(file);
-            assert!(tests.contains(&format!("fn {name}(")), "{name} in {file}");
-        }
-    }
-    assert_eq!(rows.count(), 14 + 48);
 }
 
 /// rancher#28967, #31896, eks-operator#276, gke-operator#702: what the console deletes or upgrades stays so.

@@ -5,12 +5,13 @@ use serde::Deserialize as _;
 use serde_json::{Map, Value};
 
 use super::{Mismatch, time};
-use crate::protobuf::table::{Count, Field, Form, MessageId, Table};
+use crate::{
+    object::typed::expected,
+    protobuf::table::{Count, Field, Form, MessageId, Table},
+};
 
 /// How many unknown fields are named.
 const NAMED: usize = 512;
-/// Among how many mismatches the first one is looked for.
-const COMPARED: usize = 32;
 
 /// Reads an object as the typed one that it stands for, `metadata` of the object itself aside: what is unknown is
 /// dropped, and the paths of it come back in order; so is what is null or, where that is not told from absent, zero.
@@ -19,34 +20,25 @@ pub(crate) fn read(message: MessageId, object: &mut Value) -> Result<Vec<String>
     if let Some(fields) = object.as_object_mut() {
         reader.fields(message, fields, true);
     }
-    let mut mismatches = reader.mismatches.into_iter();
-    match mismatches.next() {
-        Some(mismatch) => Err(Mismatch {
-            others: mismatches.collect(),
-            ..mismatch
-        }),
-        None => Ok(reader.unknown),
-    }
+    reader.mismatch.map_or(Ok(reader.unknown), Err)
 }
 
 #[derive(Default)]
 struct Reader {
-    /// What the decoder calls the fields that lead to what is being read.
-    names: Vec<&'static str>,
     /// Their paths grow at the front on the way back: nearly always there are none.
     unknown: Vec<String>,
-    mismatches: Vec<Mismatch>,
+    /// The first value that does not decode.
+    mismatch: Option<Mismatch>,
 }
 
 impl Reader {
     /// Reads what is one step below, and puts the step before the paths of what is found there.
     fn below<T>(&mut self, step: impl Fn() -> String, read: impl FnOnce(&mut Self) -> T) -> T {
-        let (unknown, mismatches) = (self.unknown.len(), self.mismatches.len());
+        let (unknown, had_mismatch) = (self.unknown.len(), self.mismatch.is_some());
         let outcome = read(self);
-        let mismatches = self.mismatches[mismatches..]
-            .iter_mut()
-            .map(|one| &mut one.path);
-        for path in self.unknown[unknown..].iter_mut().chain(mismatches) {
+        let mismatch = self.mismatch.as_mut().filter(|_| !had_mismatch);
+        let mismatch = mismatch.map(|mismatch| &mut mismatch.path);
+        for path in self.unknown[unknown..].iter_mut().chain(mismatch) {
             path.insert_str(0, &step());
         }
         outcome
@@ -69,64 +61,54 @@ impl Reader {
 
     /// Reads what an object has under a name; whether it stays.
     fn named(&mut self, message: MessageId, name: &str, value: &mut Value) -> bool {
-        let Some((field, of)) = Table::get().placed(message, name) else {
+        let Some(field) = Table::get().named(message, name) else {
             if self.unknown.len() < NAMED {
                 self.unknown.push(String::new());
             }
             return false;
         };
-        let above = self.names.len();
-        // Structs that are embedded have names for the decoder.
-        if of != message {
-            self.names.push(Table::get().short_name(of));
-        }
-        self.names.extend(field.name);
-        let stays = self.field(message, field, value);
-        self.names.truncate(above);
-        stays
+        self.field(field, value)
     }
 
     /// Reads a field's value; whether it stays.
-    fn field(&mut self, within: MessageId, field: &Field, value: &mut Value) -> bool {
+    fn field(&mut self, field: &Field, value: &mut Value) -> bool {
         if value.is_null() {
             return false;
         }
         match (field.count, &mut *value) {
             (Count::List | Count::KeptList, Value::Array(items)) => {
                 for (index, item) in items.iter_mut().enumerate() {
-                    self.below(
-                        || format!("[{index}]"),
-                        |reader| reader.one(within, field, item, false),
-                    );
+                    self.below(|| format!("[{index}]"), |reader| reader.one(field, item));
                 }
                 field.count == Count::KeptList || !items.is_empty()
             }
             (Count::Map | Count::KeptMap, Value::Object(entries)) => {
                 for (key, item) in entries.iter_mut() {
-                    self.below(
-                        || format!(".{key}"),
-                        |reader| reader.one(within, field, item, false),
-                    );
+                    self.below(|| format!(".{key}"), |reader| reader.one(field, item));
                 }
                 field.count == Count::KeptMap || !entries.is_empty()
             }
-            (Count::List | Count::KeptList | Count::Map | Count::KeptMap, other) => {
-                self.wrong(other, within, field, true);
+            (Count::List | Count::KeptList, other) => {
+                self.reject(expected("a list", other));
+                true
+            }
+            (Count::Map | Count::KeptMap, other) => {
+                self.reject(expected("an object", other));
                 true
             }
             (Count::Optional | Count::Nullable, value) => {
-                self.one(within, field, value, true);
+                self.one(field, value);
                 true
             }
             (Count::One | Count::Kept | Count::Written, value) => {
-                self.one(within, field, value, true);
+                self.one(field, value);
                 field.count != Count::One || !is_zero(value)
             }
         }
     }
 
     /// Reads one value of a field's form.
-    fn one(&mut self, within: MessageId, field: &Field, value: &mut Value, whole: bool) {
+    fn one(&mut self, field: &Field, value: &mut Value) {
         if value.is_null() {
             *value = zero(field.form);
         }
@@ -142,23 +124,7 @@ impl Reader {
             (Form::Integer | Form::IntOrText, Value::Number(number)) if fits(number, false) => None,
             (Form::Long, Value::Number(number)) if fits(number, true) => None,
             (Form::Texts, Value::Array(items)) if items.iter().all(Value::is_string) => None,
-            (Form::IntOrText, other) => Some(format!(
-                "json: cannot unmarshal {} into Go value of type int32",
-                match &*other {
-                    Value::Number(number) => format!("number {number}"),
-                    other => crate::object::typed::type_name(other),
-                }
-            )),
-            (Form::Bytes, Value::String(text)) => {
-                if let Some(json) = bytes_fault(text) {
-                    self.note(Mismatch {
-                        converted: format!("error decoding from json: {json}"),
-                        ends: false,
-                        ..Mismatch::of_type(json)
-                    });
-                }
-                None
-            }
+            (Form::Bytes, Value::String(text)) => bytes_fault(text),
             (Form::Time | Form::MicroTime, Value::String(text)) => {
                 match time::canonical(text, field.form == Form::MicroTime) {
                     Ok(moment) => {
@@ -168,10 +134,6 @@ impl Reader {
                     Err(why) => Some(why),
                 }
             }
-            (Form::Time | Form::MicroTime, other) => Some(format!(
-                "json: cannot unmarshal {} into Go value of type string",
-                crate::object::typed::type_name(other)
-            )),
             (Form::Quantity, other) => match Quantity::deserialize(&*other) {
                 Ok(quantity) => {
                     *other = quantity.to_string().into();
@@ -179,27 +141,28 @@ impl Reader {
                 }
                 Err(_) => Some(quantity_fault(other)),
             },
-            (_, other) => {
-                self.wrong(other, within, field, whole);
-                None
-            }
+            (form, other) => Some(expected(describe(form), other)),
         };
-        if let Some(why) = fault {
-            self.note(Mismatch::of_type(why));
+        if let Some(message) = fault {
+            self.reject(message);
         }
     }
 
-    fn wrong(&mut self, found: &Value, within: MessageId, field: &Field, whole: bool) {
-        let within = Table::get().short_name(within);
-        let mismatch = Mismatch::of_field(found, within, &self.names.join("."), field, whole);
-        self.note(mismatch);
+    fn reject(&mut self, message: String) {
+        self.mismatch.get_or_insert_with(|| Mismatch::new(message));
     }
+}
 
-    fn note(&mut self, mismatch: Mismatch) {
-        if self.mismatches.len() < COMPARED {
-            let path = String::new();
-            self.mismatches.push(Mismatch { path, ..mismatch });
-        }
+fn describe(form: Form) -> &'static str {
+    match form {
+        Form::Text | Form::Bytes | Form::Time | Form::MicroTime | Form::Quantity => "a string",
+        Form::Boolean => "a boolean",
+        Form::Integer => "a 32-bit integer",
+        Form::Long => "a 64-bit integer",
+        Form::Double => "a number",
+        Form::IntOrText => "a 32-bit integer or a string",
+        Form::Texts => "a list of strings",
+        Form::Message(_) | Form::Json => "an object",
     }
 }
 

@@ -61,110 +61,58 @@ fn what_is_always_written_is_added() {
 }
 
 #[test]
-fn what_does_not_decode_is_told_in_the_words_of_both_decoders() {
-    let pod = |container: Value| json!({"template": {"spec": {"containers": [container]}}});
+fn a_value_that_does_not_decode_is_reported_with_its_path() {
+    let container = |fields: Value| json!({"template": {"spec": {"containers": [fields]}}});
     let table = [
         (
             json!({"replicas": "3"}),
-            "json: cannot unmarshal string into Go struct field DeploymentSpec.spec.replicas of type int32",
-            "unrecognized type: int32",
+            "spec.replicas: expected a 32-bit integer, got string",
         ),
         (
             json!({"replicas": 1.5}),
-            "json: cannot unmarshal number 1.5 into Go struct field DeploymentSpec.spec.replicas of type int32",
-            "cannot convert float64 to int32",
+            "spec.replicas: expected a 32-bit integer, got number",
         ),
         (
-            json!({"template": {"spec": {"containers": "str"}}}),
-            "json: cannot unmarshal string into Go struct field PodSpec.spec.template.spec.containers of type []v1.Container",
-            "cannot restore slice from string",
+            json!({"template": {"spec": {"containers": "web"}}}),
+            "spec.template.spec.containers: expected a list, got string",
         ),
         (
-            pod(json!({"image": 5})),
-            "json: cannot unmarshal number into Go struct field Container.spec.template.spec.containers.image of type string",
-            "cannot convert int64 to string",
+            container(json!({"args": ["a", 1], "image": 5})),
+            "containers[0].args[1]: expected a string, got number",
         ),
         (
-            pod(json!({"imagePullPolicy": true})),
-            "json: cannot unmarshal bool into Go struct field Container.spec.template.spec.containers.imagePullPolicy of type v1.PullPolicy",
-            "unrecognized type: string",
+            container(json!({"ports": ["80"]})),
+            "containers[0].ports[0]: expected an object, got string",
         ),
         (
-            pod(json!({"args": [1]})),
-            "json: cannot unmarshal number into Go struct field Container.spec.template.spec.containers.args of type string",
-            "cannot convert int64 to string",
+            container(json!({"resources": {"limits": ["x"]}})),
+            "resources.limits: expected an object, got array",
         ),
         (
-            pod(json!({"ports": ["80"]})),
-            "json: cannot unmarshal string into Go struct field Container.spec.template.spec.containers.ports of type v1.ContainerPort",
-            "cannot restore struct from: string",
-        ),
-        (
-            pod(json!({"resources": {"limits": ["x"]}})),
-            "json: cannot unmarshal array into Go struct field ResourceRequirements.spec.template.spec.containers.resources.limits of type v1.ResourceList",
-            "cannot restore map from slice",
+            container(json!({"resources": {"limits": {"cpu": "much"}}})),
+            "resources.limits.cpu: quantities must match",
         ),
         (
             json!({"strategy": {"rollingUpdate": {"maxSurge": true}}}),
-            "json: cannot unmarshal bool into Go value of type int32",
-            "json: cannot unmarshal bool into Go value of type int32",
-        ),
-        (
-            pod(json!({"resources": {"limits": {"cpu": "much"}}})),
-            "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'",
-            "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'",
+            "maxSurge: expected a 32-bit integer or a string, got bool",
         ),
     ];
-    for (spec, json, converted) in table {
-        let mut object = deployment(&spec);
-        let mismatch = read(message("apps/v1", "Deployment"), &mut object).unwrap_err();
-        assert_eq!(
-            (mismatch.json.as_str(), mismatch.converted.as_str()),
-            (json, converted),
-            "{spec}"
-        );
+    for (spec, expected) in table {
+        let mismatch = read(message("apps/v1", "Deployment"), &mut deployment(&spec)).unwrap_err();
+        assert!(mismatch.to_string().contains(expected), "{mismatch}");
     }
-    for (data, want) in [
-        ("!", "illegal base64 data at input byte 0"),
-        ("YQ=", "illegal base64 data at input byte 3"),
-        ("YQ", "illegal base64 data at input byte 0"),
-        ("YQ==YQ==", "illegal base64 data at input byte 4"),
-        ("YWJj*", "illegal base64 data at input byte 4"),
+    for (data, byte) in [
+        ("!", 0),
+        ("YQ=", 3),
+        ("YQ", 0),
+        ("YQ==YQ==", 4),
+        ("YWJj*", 4),
     ] {
-        let mut secret = json!({"data": {"k": data}});
-        let mismatch = read(message("v1", "Secret"), &mut secret).unwrap_err();
-        assert_eq!(mismatch.json, want, "{data}");
-    }
-}
-
-/// Which fault is told depends on the text: the first one, unless one ends the decoding.
-#[test]
-fn of_several_faults_the_decoder_tells_one() {
-    let table = [
-        (
-            r#"{"spec":{"template":{"spec":{"volumes":[{"emptyDir":"x"}],"containers":"y"}},"replicas":"3"}}"#,
-            "json: cannot unmarshal string into Go struct field Volume.spec.template.spec.volumes.VolumeSource.emptyDir of type v1.EmptyDirVolumeSource",
-        ),
-        (
-            r#"{"spec":{"replicas":"3","template":{"spec":{"containers":[{"ports":["80"]}]}}}}"#,
-            "json: cannot unmarshal string into Go struct field DeploymentSpec.spec.replicas of type int32",
-        ),
-        (
-            r#"{"spec":{"template":{"spec":{"containers":[{"ports":["80"]}]}},"replicas":"3"}}"#,
-            "json: cannot unmarshal string into Go struct field Container.spec.template.spec.containers.ports of type v1.ContainerPort",
-        ),
-        (
-            r#"{"spec":{"replicas":"3","template":{"spec":{"containers":[{"resources":{"limits":{"cpu":"10Q"}}}]}}}}"#,
-            "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'",
-        ),
-        (
-            r#"{"spec":{"template":{"spec":{"containers":[{"resources":{"limits":{"cpu":"1ee"}}}]}}}}"#,
-            "unable to parse quantity's suffix",
-        ),
-    ];
-    for (text, told) in table {
-        let mut object: Value = serde_json::from_str(text).unwrap();
-        let mismatch = read(message("apps/v1", "Deployment"), &mut object).unwrap_err();
-        assert_eq!(mismatch.first_in(text.as_bytes()).json, told, "{text}");
+        let mismatch =
+            read(message("v1", "Secret"), &mut json!({"data": {"k": data}})).unwrap_err();
+        assert_eq!(
+            mismatch.to_string(),
+            format!("data.k: illegal base64 data at input byte {byte}")
+        );
     }
 }

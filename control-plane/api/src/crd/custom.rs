@@ -9,7 +9,6 @@ use crate::{
     cel::run,
     kind::{RequestContext, Strategy},
     object::meta,
-    patch::golang::Plain,
     status::Failure,
     structural::{Props, check, default, embedded, lists, prune},
 };
@@ -163,19 +162,7 @@ fn reach<'v>(
 }
 
 fn accessor_error(path: &str, found: &Value, wanted: &str) -> String {
-    let type_ = match found {
-        Value::Null => "<nil>",
-        Value::Bool(_) => "bool",
-        Value::Number(number) if number.is_f64() => "float64",
-        Value::Number(_) => "int64",
-        Value::String(_) => "string",
-        Value::Array(_) => "[]interface {}",
-        Value::Object(_) => "map[string]interface {}",
-    };
-    format!(
-        "{path} accessor error: {} is of the type {type_}, expected {wanted}",
-        Plain(found)
-    )
+    format!("{path}: {}", crate::object::typed::expected(wanted, found))
 }
 
 impl Scale {

@@ -1,5 +1,4 @@
-//! The types of the metadata fields. A body with another type there does not decode, and the text says which one, as
-//! the reference server's decoder does: with the path for its own kinds, with the bare field for custom ones.
+//! Checks the JSON types of the metadata fields.
 
 use serde_json::Value;
 
@@ -9,7 +8,7 @@ enum Type {
     Number,
     Texts,
     TextMap,
-    Objects(&'static str),
+    Objects,
     Time,
 }
 
@@ -22,10 +21,10 @@ const FIELDS: [(&str, Type); 15] = [
     ("generateName", Type::Text),
     ("generation", Type::Number),
     ("labels", Type::TextMap),
-    ("managedFields", Type::Objects("v1.ManagedFieldsEntry")),
+    ("managedFields", Type::Objects),
     ("name", Type::Text),
     ("namespace", Type::Text),
-    ("ownerReferences", Type::Objects("v1.OwnerReference")),
+    ("ownerReferences", Type::Objects),
     ("resourceVersion", Type::Text),
     ("selfLink", Type::Text),
     ("uid", Type::Text),
@@ -43,10 +42,14 @@ pub fn type_name(value: &Value) -> String {
     }
 }
 
+/// Describes a value of the wrong type. It names only the type, since the value may be secret.
+pub(crate) fn expected(wanted: &str, found: &Value) -> String {
+    format!("expected {wanted}, got {}", type_name(found))
+}
+
 /// Checks the types of `metadata` and drops what is unknown there or `null`; the names of what was unknown come back,
 /// or what does not decode.
-pub fn metadata(object: &mut Value, builtin: bool) -> Result<Vec<String>, String> {
-    let kind = object["kind"].as_str().unwrap_or_default().to_owned();
+pub fn check_metadata(object: &mut Value) -> Result<Vec<String>, String> {
     let Some(metadata) = object.get_mut("metadata") else {
         return Ok(Vec::new());
     };
@@ -57,14 +60,7 @@ pub fn metadata(object: &mut Value, builtin: bool) -> Result<Vec<String>, String
         return Ok(Vec::new());
     }
     let Some(metadata) = metadata.as_object_mut() else {
-        let found = type_name(metadata);
-        return Err(if builtin {
-            format!(
-                "json: cannot unmarshal {found} into Go struct field {kind}.metadata of type v1.ObjectMeta"
-            )
-        } else {
-            format!("json: cannot unmarshal {found} into Go value of type v1.ObjectMeta")
-        });
+        return Err(format!("metadata: {}", expected("an object", metadata)));
     };
     let mut unknown = Vec::new();
     let mut problem = None;
@@ -74,7 +70,7 @@ pub fn metadata(object: &mut Value, builtin: bool) -> Result<Vec<String>, String
             return false;
         };
         if problem.is_none() {
-            problem = wrong(name, value, *type_, builtin);
+            problem = wrong_type(value, *type_).map(|why| format!("metadata.{name}: {why}"));
         }
         if let (Type::TextMap, Value::Object(entries)) = (type_, &mut *value) {
             for entry in entries.values_mut().filter(|entry| entry.is_null()) {
@@ -89,55 +85,35 @@ pub fn metadata(object: &mut Value, builtin: bool) -> Result<Vec<String>, String
     }
 }
 
-fn wrong(name: &str, value: &Value, type_: Type, builtin: bool) -> Option<String> {
-    let within = if builtin {
-        "ObjectMeta.metadata"
-    } else {
-        "ObjectMeta"
+fn wrong_type(value: &Value, type_: Type) -> Option<String> {
+    let (wanted, found) = match (type_, value) {
+        (_, Value::Null) | (Type::Text, Value::String(_)) => return None,
+        (Type::Time, Value::String(text)) => {
+            let is_valid = text.is_empty() || text.parse::<jiff::Timestamp>().is_ok();
+            return (!is_valid)
+                .then(|| format!("expected a time such as 2026-01-31T15:04:05Z, got {text:?}"));
+        }
+        (Type::Text | Type::Time, other) => ("a string", other),
+        (Type::Number, other) => (
+            "a 64-bit integer",
+            Some(other).filter(|value| !value.is_i64())?,
+        ),
+        (Type::Texts, Value::Array(items)) => {
+            ("strings", items.iter().find(|item| !item.is_string())?)
+        }
+        (Type::TextMap, Value::Object(entries)) => (
+            "strings",
+            entries
+                .values()
+                .find(|item| !item.is_string() && !item.is_null())?,
+        ),
+        (Type::Objects, Value::Array(items)) => {
+            ("objects", items.iter().find(|item| !item.is_object())?)
+        }
+        (Type::Texts | Type::Objects, other) => ("a list", other),
+        (Type::TextMap, other) => ("an object", other),
     };
-    let field = format_args!("{within}.{name}");
-    let mismatch = |value: &Value, wanted: &str| {
-        let found = type_name(value);
-        Some(format!(
-            "json: cannot unmarshal {found} into Go struct field {field} of type {wanted}"
-        ))
-    };
-    match (type_, value) {
-        (_, Value::Null) | (Type::Text | Type::Time, Value::String(_)) => match (type_, value) {
-            (Type::Time, Value::String(text)) => wrong_time(text),
-            _ => None,
-        },
-        (Type::Text | Type::Time, other) => mismatch(other, "string"),
-        (Type::Number, Value::Number(number)) if number.is_i64() => None,
-        (Type::Number, Value::Number(number)) => Some(format!(
-            "json: cannot unmarshal number {number} into Go struct field {field} of type int64"
-        )),
-        (Type::Number, other) => mismatch(other, "int64"),
-        (Type::Texts, Value::Array(items)) => items
-            .iter()
-            .find(|item| !item.is_string())
-            .and_then(|item| mismatch(item, "string")),
-        (Type::Texts, other) => mismatch(other, "[]string"),
-        (Type::TextMap, Value::Object(entries)) => entries
-            .values()
-            .find(|item| !item.is_string() && !item.is_null())
-            .and_then(|item| mismatch(item, "string")),
-        (Type::TextMap, other) => mismatch(other, "map[string]string"),
-        (Type::Objects(of), Value::Array(items)) => items
-            .iter()
-            .find(|item| !item.is_object())
-            .and_then(|item| mismatch(item, of)),
-        (Type::Objects(of), other) => mismatch(other, &format!("[]{of}")),
-    }
-}
-
-fn wrong_time(text: &str) -> Option<String> {
-    if text.is_empty() || text.parse::<jiff::Timestamp>().is_ok() {
-        return None;
-    }
-    Some(format!(
-        "parsing time \"{text}\" as \"2006-01-02T15:04:05Z07:00\": cannot parse \"{text}\" as \"2006\""
-    ))
+    Some(expected(wanted, found))
 }
 
 #[cfg(test)]
@@ -151,26 +127,26 @@ mod tests {
         let table = [
             (
                 json!({"metadata": "str"}),
-                "json: cannot unmarshal string into Go value of type v1.ObjectMeta",
+                "metadata: expected an object, got string",
             ),
             (
                 json!({"metadata": {"name": 5}}),
-                "json: cannot unmarshal number into Go struct field ObjectMeta.name of type string",
+                "metadata.name: expected a string, got number",
             ),
             (
                 json!({"metadata": {"labels": {"a": 1}}}),
-                "json: cannot unmarshal number into Go struct field ObjectMeta.labels of type string",
+                "metadata.labels: expected strings, got number",
             ),
         ];
         for (mut object, want) in table {
-            assert_eq!(metadata(&mut object, false).unwrap_err(), want);
+            assert_eq!(check_metadata(&mut object).unwrap_err(), want);
         }
     }
 
     #[test]
     fn unknown_metadata_is_dropped_and_named() {
         let mut object = json!({"metadata": {"name": "a", "bogus": 1, "labels": null}});
-        assert_eq!(metadata(&mut object, false).unwrap(), ["metadata.bogus"]);
+        assert_eq!(check_metadata(&mut object).unwrap(), ["metadata.bogus"]);
         assert_eq!(object, json!({"metadata": {"name": "a"}}));
     }
 }

@@ -126,7 +126,7 @@ fn owner_references(object: &Value, errors: &mut Vec<FieldError>) {
         if version == "v1" && text("kind") == "Event" {
             errors.push(invalid_text(
                 PATH,
-                &in_order(reference),
+                &reference.to_string(),
                 "/v1, Kind=Event is disallowed from being an owner",
             ));
         }
@@ -145,7 +145,7 @@ fn owner_references(object: &Value, errors: &mut Vec<FieldError>) {
                 };
                 let all = references
                     .iter()
-                    .map(in_order)
+                    .map(Value::to_string)
                     .collect::<Vec<_>>()
                     .join(",");
                 shown += all.len();
@@ -170,23 +170,6 @@ fn invalid_text(path: &str, value: &str, why: &str) -> FieldError {
     let mut error = FieldError::invalid(path, &Value::Null, why);
     error.message = format!("Invalid value: {value}: {why}");
     error
-}
-
-/// An owner reference as text, its fields in the order of the reference server.
-fn in_order(reference: &Value) -> String {
-    const ORDER: [&str; 6] = [
-        "apiVersion",
-        "kind",
-        "name",
-        "uid",
-        "controller",
-        "blockOwnerDeletion",
-    ];
-    let fields = ORDER
-        .iter()
-        .filter_map(|field| Some(format!("\"{field}\":{}", reference.get(field)?)))
-        .collect::<Vec<_>>();
-    format!("{{{}}}", fields.join(","))
 }
 
 fn finalizers(object: &Value, kind: &Kind, errors: &mut Vec<FieldError>) {

@@ -163,7 +163,7 @@ impl Whole {
         };
         Self {
             json: packed(document.to_string().as_bytes()),
-            protobuf: packed(&swagger::message(&document)),
+            protobuf: packed(&super::swagger_proto::encode(&document)),
         }
     }
 }

@@ -13,6 +13,7 @@ mod document;
 mod paths;
 mod structural;
 mod swagger;
+mod swagger_proto;
 
 use std::{
     fmt,

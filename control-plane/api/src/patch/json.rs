@@ -9,8 +9,8 @@ use evenkeel_shared::json::{
 };
 use serde_json::{Map, Value};
 
-use super::{PatchError, golang};
-use crate::request::body;
+use super::PatchError;
+use crate::{object::typed::expected, request::body};
 
 /// Operations that a patch may have.
 pub const MAX_OPERATIONS: usize = 10_000;
@@ -25,7 +25,7 @@ pub fn apply(object: &Value, text: &[u8]) -> Result<Value, PatchError> {
         Value::Array(operations) => operations,
         // As decoded into a list: nothing to do.
         Value::Null => return Ok(object.clone()),
-        other => return Err(mistyped(other, "value of type []handlers.jsonPatchOp")),
+        other => return Err(mistyped(other, "a list of operations")),
     };
     if let Some(error) = operations.iter().find_map(misread) {
         return Err(error);
@@ -47,11 +47,8 @@ pub fn apply(object: &Value, text: &[u8]) -> Result<Value, PatchError> {
     Ok(document.root)
 }
 
-fn mistyped(value: &Value, into: &str) -> PatchError {
-    PatchError::BadRequest(format!(
-        "error decoding patch: json: cannot unmarshal {} into Go {into}",
-        golang::json_kind(value)
-    ))
+fn mistyped(found: &Value, wanted: &str) -> PatchError {
+    PatchError::BadRequest(format!("error decoding patch: {}", expected(wanted, found)))
 }
 
 /// Why this is no operation, whatever the object is.
@@ -60,13 +57,13 @@ fn misread(operation: &Value) -> Option<PatchError> {
         Value::Object(fields) => fields,
         // As decoded: an operation that says nothing.
         Value::Null => return None,
-        other => return Some(mistyped(other, "value of type handlers.jsonPatchOp")),
+        other => return Some(mistyped(other, "an operation")),
     };
     fields.iter().find_map(|(name, value)| {
         let is_read = !matches!(name.as_str(), "op" | "path" | "from")
             || value.is_string()
             || value.is_null();
-        let into = format!("struct field jsonPatchOp.{name} of type string");
+        let into = format!("a string in {name:?}");
         (!is_read).then(|| mistyped(value, &into))
     })
 }
@@ -237,20 +234,17 @@ mod tests {
         assert_eq!(
             run(&object, &json!({"op": "add"})),
             Err(PatchError::BadRequest(
-                "error decoding patch: json: cannot unmarshal object into Go value of type []handlers.jsonPatchOp".into()
+                "error decoding patch: expected a list of operations, got object".into()
             ))
         );
         for (patch, text) in [
-            (
-                json!([1]),
-                "number into Go value of type handlers.jsonPatchOp",
-            ),
+            (json!([1]), "an operation, got number"),
             (
                 json!([{"op": "add", "path": 1}]),
-                "number into Go struct field jsonPatchOp.path of type string",
+                "a string in \"path\", got number",
             ),
         ] {
-            let text = format!("error decoding patch: json: cannot unmarshal {text}");
+            let text = format!("error decoding patch: expected {text}");
             assert_eq!(run(&object, &patch), Err(PatchError::BadRequest(text)));
         }
         assert!(matches!(

@@ -2,8 +2,8 @@
 
 use serde_json::{Map, Value};
 
-use super::{PatchError, golang};
-use crate::request::body;
+use super::PatchError;
+use crate::{object::typed::type_name, request::body};
 
 /// Reads a patch from a request body: an object and nothing else.
 pub fn parse(text: &[u8]) -> Result<Value, PatchError> {
@@ -13,8 +13,8 @@ pub fn parse(text: &[u8]) -> Result<Value, PatchError> {
         Value::Object(_) => Ok(patch),
         Value::Null => Err(PatchError::BadRequest("Invalid JSON Patch".into())),
         other => Err(PatchError::BadRequest(format!(
-            "error decoding patch: json: cannot unmarshal {} into Go value of type map[string]interface {{}}",
-            golang::json_kind(&other)
+            "error decoding patch: expected an object, got {}",
+            type_name(&other)
         ))),
     }
 }
@@ -116,13 +116,10 @@ mod tests {
     #[test]
     fn only_objects_are_patches() {
         for (body, text) in [
-            (
-                "[]",
-                "error decoding patch: json: cannot unmarshal array into Go value of type map[string]interface {}",
-            ),
+            ("[]", "error decoding patch: expected an object, got array"),
             (
                 "\"x\"",
-                "error decoding patch: json: cannot unmarshal string into Go value of type map[string]interface {}",
+                "error decoding patch: expected an object, got string",
             ),
             ("null", "Invalid JSON Patch"),
         ] {

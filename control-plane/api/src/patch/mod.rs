@@ -10,7 +10,6 @@ pub mod apply;
 mod combine;
 mod compare;
 mod fieldset;
-pub(crate) mod golang;
 pub mod json;
 pub mod managed;
 pub mod merge;

@@ -12,8 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 
-use super::{PatchError, golang, golang::Plain, path::ElementRef};
+use super::{PatchError, path::ElementRef};
 use crate::{
+    object::typed::type_name,
     request::body,
     schema::{Strategic, Ty, TypeRef},
 };
@@ -30,8 +31,8 @@ pub fn parse(text: &[u8]) -> Result<Value, PatchError> {
         Value::Object(_) => Ok(patch),
         Value::Null => Ok(Value::Object(Map::new())),
         other => Err(PatchError::BadRequest(format!(
-            "json: cannot unmarshal {} into Go value of type map[string]interface {{}}",
-            golang::json_kind(&other)
+            "expected an object, got {}",
+            type_name(&other)
         ))),
     }
 }
@@ -60,8 +61,7 @@ fn merge_maps(ty: Ty<'_>, live: Value, patch: &Value) -> Result<Value, PatchErro
         Some(directive) => {
             return fail(format!(
                 "unknown patch type: {} in map: {}",
-                Plain(directive),
-                Plain(patch)
+                directive, patch
             ));
         }
     }
@@ -142,10 +142,7 @@ fn element(list: Ty<'_>) -> Ty<'_> {
 fn list_of(value: &Value) -> Result<&Vec<Value>, PatchError> {
     match value {
         Value::Array(items) => Ok(items),
-        other => fail(format!(
-            "expected a []interface {{}}, but received a {}",
-            golang::type_name(other)
-        )),
+        other => fail(format!("expected a list, got {}", type_name(other))),
     }
 }
 
@@ -242,8 +239,8 @@ fn check_order(new: &[Value], order: &[Value], key: Option<&str>) -> Result<(), 
         if !rest.any(|other| identity(item, key) == identity(other, key)) {
             return fail(format!(
                 "The order in patch list:\n{}\n doesn't match $setElementOrder list:\n{}\n",
-                Plain(&new.to_vec().into()),
-                Plain(&order.to_vec().into())
+                Value::from(new.to_vec()),
+                Value::from(order.to_vec())
             ));
         }
     }
@@ -257,7 +254,7 @@ fn identify<'a>(item: &'a Value, key: Option<&str>) -> Result<&'a Value, PatchEr
             Some(value) => Ok(value),
             None => fail(format!(
                 "map: {} does not contain declared merge key: {key}",
-                Plain(item)
+                item
             )),
         },
         _ => Ok(item),
@@ -314,13 +311,13 @@ fn merge_lists(
     if old.is_empty() && new.is_empty() {
         return Ok(old);
     }
-    let mut kinds = old.iter().chain(new).map(golang::json_kind);
+    let mut kinds = old.iter().chain(new).map(type_name);
     let first = kinds.next().unwrap_or_default();
     if kinds.any(|kind| kind != first) || first == "null" {
         return fail(format!(
             "list element types are not identical: [{} {}]",
-            Plain(&old.into()),
-            Plain(&new.to_vec().into())
+            Value::from(old),
+            Value::from(new.to_vec())
         ));
     }
     if first == "array" {
@@ -339,7 +336,7 @@ fn merge_lists(
     let Some(key) = key else {
         return fail(format!(
             "cannot merge lists without merge key for {}",
-            Plain(&new.to_vec().into())
+            Value::from(new.to_vec())
         ));
     };
     let (mut base, new) = without_special(old, new, key)?;
@@ -378,8 +375,7 @@ fn without_special(
             Some(directive) => {
                 return fail(format!(
                     "unknown patch type: {} in map: {}",
-                    Plain(directive),
-                    Plain(item)
+                    directive, item
                 ));
             }
         }

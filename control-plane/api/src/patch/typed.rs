@@ -4,12 +4,11 @@ use std::fmt;
 
 use serde_json::Value;
 
-use super::{
-    fieldset::FieldSet,
-    golang::{GoRepr, GoValue},
-    path::ElementRef,
+use super::{fieldset::FieldSet, path::ElementRef};
+use crate::{
+    object::typed::type_name,
+    schema::{Form, ListKind, ListType, MapType, Scalar, Ty},
 };
-use crate::schema::{Form, ListKind, ListType, MapType, Scalar, Ty};
 
 /// What names an element of a set or map list, or why nothing does (in the reference server's words).
 pub(crate) fn element_key<'a>(
@@ -175,24 +174,27 @@ impl<'a> Check<'a> {
             | (Scalar::Boolean, Value::Bool(_))
             | (Scalar::Any, Value::String(_) | Value::Number(_) | Value::Bool(_)) => {}
             (Scalar::Text, other) => {
-                self.report(format_args!("expected string, got {}", GoRepr(other)));
+                self.report(format_args!("expected string, got {}", type_name(other)));
             }
             (Scalar::Number, other) => self.report(format_args!(
                 "expected numeric (int or float), got {}",
-                super::golang::type_name(other)
+                type_name(other)
             )),
             (Scalar::Boolean, other) => {
-                self.report(format_args!("expected boolean, got {}", GoValue(other)));
+                self.report(format_args!("expected boolean, got {}", type_name(other)));
             }
             (Scalar::Any, other) => {
-                self.report(format_args!("expected any scalar, got {}", GoValue(other)));
+                self.report(format_args!(
+                    "expected any scalar, got {}",
+                    type_name(other)
+                ));
             }
         }
     }
 
     fn list(&mut self, ty: Ty<'a>, list: &'a ListType, value: &'a Value) {
         let Some(items) = value.as_array() else {
-            self.report(format_args!("expected list, got {}", GoValue(value)));
+            self.report(format_args!("expected list, got {}", type_name(value)));
             return;
         };
         let mut seen = std::collections::BTreeSet::new();
@@ -223,7 +225,7 @@ impl<'a> Check<'a> {
 
     fn map(&mut self, ty: Ty<'a>, map: &'a MapType, value: &'a Value) {
         let Some(fields) = value.as_object() else {
-            self.report(format_args!("expected map, got {}", GoValue(value)));
+            self.report(format_args!("expected map, got {}", type_name(value)));
             return;
         };
         for (name, value) in fields {

@@ -55,14 +55,10 @@ pub(crate) enum Count {
 #[derive(Debug)]
 pub(crate) struct Field {
     pub number: u64,
-    /// Where JSON has it among the others.
-    pub place: usize,
     /// `None`: the fields of the message are fields of the one around it.
     pub name: Option<&'static str>,
     pub count: Count,
     pub form: Form,
-    /// Its Go type, where that has a name of its own that the form does not tell.
-    pub alias: Option<&'static str>,
 }
 
 /// Place of a message in the table.
@@ -103,13 +99,8 @@ impl Table {
 
     /// A field by its JSON name.
     pub fn named(&self, message: MessageId, name: &str) -> Option<&Field> {
-        self.placed(message, name).map(|(field, _)| field)
-    }
-
-    /// The same, and the message that has it: this one, or one in place.
-    pub fn placed(&self, message: MessageId, name: &str) -> Option<(&Field, MessageId)> {
         let (of, at) = *self.messages[message.0].by_name.get(name)?;
-        Some((self.messages[of.0].fields.get(at)?, of))
+        self.messages[of.0].fields.get(at)
     }
 
     /// All fields with their JSON names, those of messages in place among them.
@@ -133,12 +124,6 @@ impl Table {
         !self.name(message).starts_with("apiextensions.")
     }
 
-    /// Its name without its group: `Deployment`.
-    pub fn short_name(&self, message: MessageId) -> &'static str {
-        let name = self.name(message);
-        name.rsplit('.').next().unwrap_or(name)
-    }
-
     fn read(text: &'static str) -> Self {
         let lines = || {
             text.lines()
@@ -151,9 +136,9 @@ impl Table {
             .collect::<HashMap<_, _>>();
         let messages = lines()
             .map(|(name, fields)| {
-                let fields = fields.split_whitespace().enumerate();
+                let fields = fields.split_whitespace();
                 let mut fields = fields
-                    .filter_map(|(place, field)| Field::read(field, place, &ids))
+                    .filter_map(|field| Field::read(field, &ids))
                     .collect::<Vec<_>>();
                 fields.sort_unstable_by_key(|field| field.number);
                 Message {
@@ -196,17 +181,9 @@ impl Table {
 
 impl Field {
     /// `3:name:form`
-    fn read(
-        text: &'static str,
-        place: usize,
-        ids: &HashMap<&'static str, MessageId>,
-    ) -> Option<Self> {
+    fn read(text: &'static str, ids: &HashMap<&'static str, MessageId>) -> Option<Self> {
         let (number, rest) = text.split_once(':')?;
         let (name, form) = rest.split_once(':')?;
-        let (form, alias) = match form.split_once('=') {
-            Some((form, alias)) => (form, Some(alias)),
-            None => (form, None),
-        };
         let (count, form) = [
             ("*", Count::Optional),
             ("?", Count::Nullable),
@@ -237,11 +214,9 @@ impl Field {
         };
         Some(Self {
             number: number.parse().ok()?,
-            place,
             name: (name != "~").then_some(name),
             count,
             form,
-            alias,
         })
     }
 }

@@ -7,8 +7,8 @@ use evenkeel_shared::json::parse::{Parsed, Untrusted, merged, parse};
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use super::{duplicate_fields, syntax};
-use crate::{builtin::Mismatch, kind::Kind, protobuf, protobuf::Decoder, status::Failure};
+use super::{duplicate_fields, quote::quote};
+use crate::{kind::Kind, object::typed::expected, protobuf, protobuf::Decoder, status::Failure};
 
 /// The media type of a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,13 +58,13 @@ pub fn unsupported_media() -> Failure {
     )
 }
 
-/// Reads a text as JSON; the error is in the words that clients know.
+/// Parses a request body as JSON.
 pub fn json(text: &[u8]) -> Result<Value, String> {
     json_with_repeats(text).map(|parsed| parsed.value)
 }
 
 fn json_with_repeats(text: &[u8]) -> Result<Parsed, String> {
-    parse(text, &[]).map_err(|error| syntax::problem(text).unwrap_or_else(|| error.to_string()))
+    parse(text, &[]).map_err(|error| error.to_string())
 }
 
 /// Reads a text as YAML. JSON is YAML too, and is read as JSON.
@@ -143,7 +143,7 @@ fn repeated_key(text: &[u8]) -> Option<String> {
         }
         if !text.trim_ascii_end().contains(&b'\n') {
             let lines = keys.iter().map(|key| {
-                let key = syntax::quote(key);
+                let key = quote(key);
                 format!("\n  line 1: key {key} already set in map")
             });
             return Some(format!(
@@ -163,7 +163,7 @@ fn repeated_key(text: &[u8]) -> Option<String> {
             Some(format!(
                 "yaml: unmarshal errors:\n  line {}: key {} already set in map",
                 location.line(),
-                syntax::quote(&key)
+                quote(&key)
             ))
         }
         _ => None,
@@ -191,11 +191,6 @@ impl From<Value> for Read {
 }
 
 impl Read {
-    /// What is told of those of its fields that do not decode.
-    pub(crate) fn first_of(&self, mismatch: Mismatch) -> Mismatch {
-        mismatch.first_in(&self.text)
-    }
-
     /// What is to be said of the fields of the text, of which these are `unknown`.
     pub fn complaints(&mut self, unknown: Vec<String>) -> Vec<String> {
         let mut complaints = std::mem::take(&mut self.repeated);
@@ -217,10 +212,7 @@ pub fn no_version(why: &str) -> String {
 
 /// The same of one that is no object.
 pub fn no_object(found: &Value) -> String {
-    no_version(&format!(
-        "json: cannot unmarshal {} into Go value of type struct {{ APIVersion string \"json:\\\"apiVersion,omitempty\\\"\"; Kind string \"json:\\\"kind,omitempty\\\"\" }}",
-        crate::object::typed::type_name(found)
-    ))
+    no_version(&expected("an object", found))
 }
 
 /// What is said of a field that a kind does not have.
@@ -274,8 +266,8 @@ pub fn object(text: &Bytes, media: Media, kind: &Kind) -> Result<Read, Failure> 
             && !other.is_null()
         {
             return Err(unrecognized(&no_version(&format!(
-                "json: cannot unmarshal {} into Go struct field .{field} of type string",
-                crate::object::typed::type_name(other)
+                "{field}: {}",
+                expected("a string", other)
             ))));
         }
     }

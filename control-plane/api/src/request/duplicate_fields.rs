@@ -46,16 +46,6 @@ pub(super) fn keys(text: &[u8]) -> Vec<String> {
     }
 }
 
-/// Which of these paths comes first in a text.
-pub(crate) fn first(text: &[u8], paths: Vec<String>) -> Option<String> {
-    let names: Vec<_> = paths.iter().map(|path| unknown_field(path)).collect();
-    let said = complaints(text, paths.clone());
-    let place = said
-        .iter()
-        .find_map(|one| names.iter().position(|name| name == one))?;
-    paths.into_iter().nth(place)
-}
-
 #[derive(Default)]
 struct Scan {
     path: String,

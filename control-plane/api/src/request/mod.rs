@@ -7,13 +7,12 @@
 //! - [`token`]: where a list goes on
 //! - [`duplicate_fields`]: fields that a JSON text has more than once
 //! - [`version`]: how versions of APIs compare
-//! - [`syntax`]: what is wrong with a JSON text, in the words that clients know
 
 pub mod accept;
 pub mod body;
 pub(crate) mod duplicate_fields;
 pub mod path;
 pub mod query;
-pub mod syntax;
+pub mod quote;
 pub mod token;
 pub mod version;

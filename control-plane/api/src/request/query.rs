@@ -3,7 +3,7 @@
 use evenkeel_shared::field::{FieldError, FieldErrorKind};
 use serde_json::json;
 
-use super::syntax;
+use super::quote::quote;
 use crate::status::Failure;
 
 /// The parameters of a request, in order. Names may come more than once.
@@ -64,7 +64,7 @@ impl Query {
             Some(value) => value.parse().map(Some).map_err(|_| {
                 Failure::bad_request(format!(
                     "strconv.ParseInt: parsing {}: invalid syntax",
-                    syntax::quote(value)
+                    quote(value)
                 ))
             }),
         }
@@ -83,21 +83,18 @@ impl Query {
         while !rest.is_empty() {
             let unit = rest.trim_start_matches(is_number);
             if unit.len() == rest.len() {
-                return Err(format!("time: invalid duration {}", syntax::quote(text)));
+                return Err(format!("time: invalid duration {}", quote(text)));
             }
             rest = unit.trim_start_matches(|letter| !is_number(letter));
             let unit = &unit[..unit.len() - rest.len()];
             if unit.is_empty() {
-                return Err(format!(
-                    "time: missing unit in duration {}",
-                    syntax::quote(text)
-                ));
+                return Err(format!("time: missing unit in duration {}", quote(text)));
             }
             if !["ns", "us", "µs", "μs", "ms", "s", "m", "h"].contains(&unit) {
                 return Err(format!(
                     "time: unknown unit {} in duration {}",
-                    syntax::quote(unit),
-                    syntax::quote(text)
+                    quote(unit),
+                    quote(text)
                 ));
             }
         }
@@ -341,7 +338,7 @@ fn check_manager(manager: &str, errors: &mut Vec<FieldError>) {
             path: "fieldManager".into(),
             message: format!(
                 "Invalid value: {}: invalid character U+{:04X} (at position {position})",
-                syntax::quote(manager),
+                quote(manager),
                 letter as u32
             ),
         });

@@ -24,7 +24,7 @@ fn prune_node(props: &Props, value: &mut Value, path: &mut String, unknown: &mut
     // What does not decode is told by the check.
     if props.embedded
         && value["metadata"].is_object()
-        && let Ok(fields) = typed::metadata(value, false)
+        && let Ok(fields) = typed::check_metadata(value)
     {
         unknown.extend(fields.iter().map(|field| format!("{path}.{field}")));
     }
@@ -95,7 +95,7 @@ fn resource(value: &Value, path: &str, errors: &mut Vec<FieldError>) {
         }
     }
     let mut copy = serde_json::json!({"metadata": value["metadata"].clone()});
-    if let Err(why) = typed::metadata(&mut copy, false) {
+    if let Err(why) = typed::check_metadata(&mut copy) {
         errors.push(FieldError::invalid(
             format!("{path}.metadata"),
             &value["metadata"],

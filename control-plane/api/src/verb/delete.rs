@@ -100,7 +100,7 @@ impl DeleteOptions {
         }
         if let Some(message) = Decoder::of("meta/v1", "DeleteOptions").and_then(Decoder::message) {
             builtin::read(message, value)
-                .map_err(|mismatch| Failure::bad_request(mismatch.json))?;
+                .map_err(|mismatch| Failure::bad_request(mismatch.to_string()))?;
         }
         let dry_run = value["dryRun"]
             .as_array()

@@ -14,12 +14,10 @@ use super::{
     write,
 };
 use crate::{
-    builtin,
     builtin::Mismatch,
     kind::{Kind, SubresourceKind},
     object::{meta, typed::type_name},
     patch,
-    patch::golang::Plain,
     request::{
         body,
         body::Media,
@@ -92,29 +90,25 @@ impl<'a> Reading<'a> {
 
     /// The failure of a patch whose outcome does not decode. It shows a strategic patch itself, otherwise what came of
     /// it; of a confidential kind neither, since whoever may patch it may not be one who may read it.
-    fn refused(&self, kind: &Kind, mismatch: &Mismatch, outcome: &Value, old: &Value) -> Failure {
-        let (shown, why) = match self {
-            Self::Strategic(patch) => (Plain(patch).to_string(), &mismatch.converted),
-            Self::Json(_) | Self::Merge(..) => {
-                let shown = match (kind.native(), outcome) {
-                    (Some(message), Value::Object(fields)) => {
-                        builtin::patched(message, fields, old)
-                    }
-                    _ => outcome.to_string(),
-                };
-                (shown, &mismatch.json)
-            }
+    fn refused(&self, kind: &Kind, mismatch: &Mismatch, outcome: &Value) -> Failure {
+        let shown = match self {
+            Self::Strategic(patch) => patch,
+            Self::Json(_) | Self::Merge(..) => outcome,
         };
         let shown = if kind.confidential {
             REDACTED.to_owned()
         } else {
-            shown
+            shown.to_string()
         };
         Failure::invalid(
             "",
             "",
             "",
-            &[FieldError::invalid("patch", &shown.into(), why)],
+            &[FieldError::invalid(
+                "patch",
+                &shown.into(),
+                &mismatch.to_string(),
+            )],
         )
     }
 }
@@ -148,7 +142,7 @@ pub(crate) async fn patch(
                 let mut warnings = Vec::new();
                 let answer = scale::change(server, call, options, |shown| {
                     let mut wanted = reading.apply(&TypeRef::untyped(), shown)?;
-                    warnings = fits_scale(options, &reading, &mut wanted, shown, &said)?;
+                    warnings = fits_scale(options, &reading, &mut wanted, &said)?;
                     Ok(wanted)
                 })
                 .await?;
@@ -164,7 +158,7 @@ pub(crate) async fn patch(
     };
     update::change(server, call, options, part, Source::Patch, |old| {
         let mut object = reading.apply(&type_, old)?;
-        let refused = |mismatch: &_, object: &_| reading.refused(&call.kind, mismatch, object, old);
+        let refused = |mismatch: &_, object: &_| reading.refused(&call.kind, mismatch, object);
         let warnings = settle(call, options, &mut object, &said, &refused)?;
         write::fill_in(&mut object, &call.kind);
         if part == Part::Own {
@@ -198,7 +192,7 @@ async fn merge_sparse(
     fast_path::change(server, call, options, part, aside, |old| {
         let mut object = patch::merge::apply(old, read);
         let warnings = settle(call, options, &mut object, &[], &|mismatch, _| {
-            write::cannot_handle(kind, &mismatch.json)
+            write::cannot_handle(kind, &mismatch.to_string())
         })?;
         write::fill_in(&mut object, kind);
         Ok(Candidate {
@@ -210,22 +204,21 @@ async fn merge_sparse(
     .await
 }
 
-/// Checks that the outcome of a patch still is a scale. `shown`: what it was.
+/// Checks that the outcome of a patch still is a scale.
 fn fits_scale(
     options: &WriteOptions,
     reading: &Reading<'_>,
     wanted: &mut Value,
-    shown: &Value,
     said: &[String],
 ) -> Result<Vec<String>, Failure> {
     let kind = scale::kind();
     let outcome = wanted.clone();
     let unknown = write::drop_unknown(wanted, kind)
-        .map_err(|mismatch| reading.refused(kind, &mismatch, &outcome, shown))?;
+        .map_err(|mismatch| reading.refused(kind, &mismatch, &outcome))?;
     let unknown = unknown.iter().map(|path| body::unknown_field(path));
     let complaints = said.iter().cloned().chain(unknown).collect::<Vec<_>>();
     write::judge(&complaints, options.field_validation, |why| {
-        reading.refused(kind, &Mismatch::of_type(why), &outcome, shown)
+        reading.refused(kind, &Mismatch::new(why.to_owned()), &outcome)
     })
 }
 
@@ -287,7 +280,7 @@ fn settle(
     };
     let warnings = write::judge(&complaints, options.field_validation, |why| {
         let outcome = outcome.as_ref().unwrap_or(&Value::Null);
-        refused(&Mismatch::of_type(why), outcome)
+        refused(&Mismatch::new(why.to_owned()), outcome)
     })?;
     write::settle_name(call, object)?;
     write::settle_namespace(call, object)?;
@@ -405,16 +398,10 @@ fn judge_repeated(
 
 /// The failure of an apply whose configuration fits the schema and not the typed object.
 fn not_converted(call: &Call, config: &Value, mismatch: &Mismatch) -> Failure {
-    let kind = &call.kind;
-    let version = match kind.group {
-        "" => format!("/{}, Kind={}", kind.version, kind.kind),
-        group => format!("{group}/{}, Kind={}", kind.version, kind.kind),
-    };
     Failure::bare_internal(format!(
-        "failed to convert new object ({}/{}; {version}) to proper version: unable to convert unstructured object to {version}: {}",
-        meta::namespace(config),
-        meta::name(config),
-        mismatch.converted
+        "failed to decode the applied {} {:?}: {mismatch}",
+        call.kind.kind,
+        meta::name(config)
     ))
 }
 
@@ -428,7 +415,7 @@ fn configuration(call: &Call, text: &[u8]) -> Result<(Value, Option<String>), Fa
     })?;
     if !config.is_object() && !config.is_null() {
         return Err(Failure::bad_request(format!(
-            "error decoding YAML: error unmarshaling JSON: while decoding JSON: json: cannot unmarshal {} into Go value of type map[string]interface {{}}",
+            "error decoding YAML: expected an object, got {}",
             type_name(&config)
         )));
     }

@@ -7,7 +7,7 @@ use http::StatusCode;
 use serde_json::json;
 
 use super::{Answer, Call, virtual_read};
-use crate::{request::syntax, server::Server, status::Failure};
+use crate::{request::quote::quote, server::Server, status::Failure};
 
 /// How long a read waits for a revision that is not there yet.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -61,7 +61,7 @@ pub(crate) fn unparsable(text: &str) -> String {
     } else {
         "invalid syntax"
     };
-    format!("strconv.ParseUint: parsing {}: {why}", syntax::quote(text))
+    format!("strconv.ParseUint: parsing {}: {why}", quote(text))
 }
 
 /// Waits until the store stands at a revision, for a while.

@@ -383,7 +383,7 @@ fn replicas(scale: &Value, call: &Call) -> Result<i64, Failure> {
             .filter(|replicas| i32::try_from(*replicas).is_ok())
             .ok_or_else(|| {
                 Failure::bad_request(format!(
-                    "Scale in version \"v1\" cannot be handled as a Scale: json: cannot unmarshal {} into Go struct field ScaleSpec.spec.replicas of type int32",
+                    "Scale in version \"v1\" cannot be handled as a Scale: spec.replicas: expected a 32-bit integer, got {}",
                     crate::object::typed::type_name(value)
                 ))
             })?,

@@ -28,18 +28,12 @@ pub(crate) const ATTEMPTS: usize = 16;
 
 /// Checks the types of fields that are typed, and drops what is unknown. The paths of dropped fields come back.
 pub(crate) fn drop_unknown(object: &mut Value, kind: &Kind) -> Result<Vec<String>, Mismatch> {
-    let metadata = typed::metadata(object, kind.builtin).map_err(Mismatch::of_metadata);
-    let native = kind.native().map(|message| builtin::read(message, object));
-    let (mut unknown, native) = match (metadata, native.transpose()) {
-        (Ok(unknown), Ok(native)) => (unknown, native),
-        (Err(first), Err(second)) => return Err(first.beside(second)),
-        (Err(only), Ok(_)) | (Ok(_), Err(only)) => return Err(only),
-    };
-    if let Some(fields) = native {
-        unknown.extend(fields);
+    let mut unknown = typed::check_metadata(object).map_err(Mismatch::new)?;
+    if let Some(message) = kind.native() {
+        unknown.extend(builtin::read(message, object)?);
     } else if let Some(schema) = kind.schema.as_ref().filter(|_| kind.builtin) {
         unknown.extend(unknown::drop(schema, object));
-        patch::fits(schema, object).map_err(Mismatch::of_type)?;
+        patch::fits(schema, object).map_err(Mismatch::new)?;
     }
     unknown.extend(kind.strategy.prune(object));
     Ok(unknown)
@@ -87,7 +81,7 @@ pub(crate) fn take_in(
     validation: FieldValidation,
 ) -> Result<Vec<String>, Failure> {
     let unknown = drop_unknown(&mut body.object, kind)
-        .map_err(|mismatch| cannot_handle(kind, &body.first_of(mismatch).json))?;
+        .map_err(|mismatch| cannot_handle(kind, &mismatch.to_string()))?;
     let complaints = body.complaints(unknown);
     judge(&complaints, validation, |why| cannot_handle(kind, why))
 }

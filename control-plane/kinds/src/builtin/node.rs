@@ -14,7 +14,6 @@ use crate::{
     builtin,
     column::{age, shown},
     field_errors::{Faults, Place, each},
-    internal,
     json::{drop_nothing, text, word},
     validation::immutable,
 };
@@ -65,7 +64,7 @@ impl Strategy for RuntimeClass {
         each(tolerations, at, |toleration, at| {
             let key = ["key", "operator", "value", "effect"].map(|part| word(&toleration[part]));
             if !seen.insert(key) {
-                faults.duplicate_as(at, &internal::shown("core.Toleration", toleration));
+                faults.duplicate_as(at, &toleration.to_string());
             }
         });
         faults.found()

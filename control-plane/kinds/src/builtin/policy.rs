@@ -14,7 +14,6 @@ use crate::{
     builtin,
     column::{age, shown},
     field_errors::{Faults, Place},
-    internal,
     json::{drop_nothing, fill, number},
     print, status,
     validation::{not_more_than_all, number_or_percent},
@@ -76,11 +75,7 @@ impl Strategy for Budget {
         let (spec, at, mut faults) = (&object["spec"], Place::Root("spec"), Faults::default());
         if !spec["minAvailable"].is_null() && !spec["maxUnavailable"].is_null() {
             let why = "minAvailable and maxUnavailable cannot be both set";
-            faults.invalid_as(
-                at,
-                &internal::shown("policy.PodDisruptionBudgetSpec", spec),
-                why,
-            );
+            faults.invalid_as(at, &spec.to_string(), why);
         }
         for field in ["minAvailable", "maxUnavailable"] {
             number_or_percent(&spec[field], at.field(field), &mut faults);

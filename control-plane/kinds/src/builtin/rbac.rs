@@ -11,7 +11,7 @@ use crate::{
     builtin,
     column::{age, created_at, shown, wide},
     field_errors::{Faults, Place, each},
-    internal, json,
+    json,
     json::{child, drop_nothing, fill, items, list, text, word},
 };
 
@@ -247,7 +247,7 @@ impl Strategy for Binding {
         if new["roleRef"] == old["roleRef"] {
             return Vec::new();
         }
-        let shown = internal::shown("rbac.RoleRef", &new["roleRef"]);
+        let shown = new["roleRef"].to_string();
         let mut faults = Faults::default();
         faults.invalid_as(Place::Root("roleRef"), &shown, "cannot change roleRef");
         faults.found()

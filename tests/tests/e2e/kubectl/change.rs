@@ -121,7 +121,7 @@ pub const CASES: &[Case] = &[
             The request is invalid: the server rejected our request due to an error in our request
             $ kubectl patch deployment p --type=json -p '{"op":"remove"}'
             ? 1
-            Error from server (BadRequest): error decoding patch: json: cannot unmarshal object into Go value of type []handlers.jsonPatchOp
+            Error from server (BadRequest): error decoding patch: expected a list of operations, got object
             $ kubectl patch deployment p -p '{"spec":{"replicas":4}}'
             deployment.apps/p patched (no change)
             $ kubectl patch deployment p -p 'spec: {replicas: 5}'

@@ -4,7 +4,6 @@ use evenkeel_shared::{field::FieldError, validate::names};
 use serde_json::{Value, json};
 
 use super::access::About;
-use crate::{builtin, protobuf::Decoder};
 
 /// Wire forms write what is not set as null or as an empty value.
 fn is_unset(value: &Value) -> bool {
@@ -69,10 +68,7 @@ fn metadata(metadata: &Value, here: bool) -> Option<FieldError> {
     if !fields.any(|(name, value)| is_set(name, value)) {
         return None;
     }
-    let shown = Decoder::of("meta/v1", "ObjectMeta")
-        .and_then(Decoder::message)
-        .map(|message| builtin::in_order(message, metadata))
-        .unwrap_or_default();
+    let shown = metadata.to_string();
     let why = if here {
         "must be empty except for namespace"
     } else {

@@ -154,7 +154,7 @@ fn whatever_was_recorded_is_decoded_without_loss() {
 /// The emulator has neither updates nor add-ons, and says so with a page for people: that is no fault of its clusters.
 #[tokio::test]
 async fn an_emulator_is_read_for_what_it_has() {
-    let moto = recorded("eks", "moto_5.2.5_outputs");
+    let moto = recorded("moto", "moto_5.2.5_outputs");
     let answer = |name: &str| Reply::json(200, &moto[name]);
     let refusal = |name: &str| {
         let error = &moto[name]["error"];
@@ -303,7 +303,7 @@ async fn with_template(name: &str, ec2: &Value) -> Server {
 
 #[tokio::test]
 async fn machines_are_read_once_and_only_where_the_template_is_ours() {
-    let answers = recorded("eks", "moto_5.2.5_launch_templates");
+    let answers = recorded("moto", "moto_5.2.5_launch_templates");
     let versions = &answers["DescribeLaunchTemplateVersions"];
     let table = [
         ("evenkeel-managed-lt-devk8s", true),
@@ -342,7 +342,7 @@ async fn machines_are_read_once_and_only_where_the_template_is_ours() {
 
 #[tokio::test]
 async fn a_new_group_gets_a_version_of_the_template() {
-    let answers = recorded("eks", "moto_5.2.5_launch_templates");
+    let answers = recorded("moto", "moto_5.2.5_launch_templates");
     let server = with_template("somebodys", &answers["CreateLaunchTemplateVersion"]).await;
     let config = json!({
         "subnets": ["s"], "nodeRole": "arn:r", "diskSize": 50, "instanceType": "m5.large", "resourceTags": {"a": "1 2"},

@@ -1,4 +1,4 @@
-//! The clients against what the real clouds answered (tests/data/hosted, MANIFEST.md says what is what).
+//! The clients against recorded responses of the real clouds, from `$EVENKEEL_TEST_DATA/hosted`.
 
 mod aks;
 mod eks;

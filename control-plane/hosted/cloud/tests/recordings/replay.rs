@@ -9,9 +9,14 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
+/// Returns the folder of a cloud's recordings. Only those of moto are ours, and in the repository.
 fn folder(cloud: &str) -> PathBuf {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../tests/data/hosted");
-    folder.join(cloud)
+    if cloud == "moto" {
+        return PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../tests/data/moto");
+    }
+    let data = std::env::var_os("EVENKEEL_TEST_DATA")
+        .expect("SKIPPED: EVENKEEL_TEST_DATA names no folder of other projects' test data");
+    PathBuf::from(data).join("hosted").join(cloud)
 }
 
 /// A file of the recordings: mostly an exchange.

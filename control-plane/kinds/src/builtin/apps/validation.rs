@@ -5,7 +5,6 @@ use serde_json::{Map, Value};
 use crate::{
     builtin::{pod_spec, pod_spec::claim},
     field_errors::{Faults, Place, each},
-    internal,
     json::{list, number, word},
     validation::{is_none, not_more_than_all, number_or_percent},
 };
@@ -72,11 +71,7 @@ pub fn deployment(spec: &Value, faults: &mut Faults) {
             }
             not_more_than_all(unavailable, place, faults);
         }
-        _ => faults.not_supported_as(
-            at,
-            &internal::shown("apps.DeploymentStrategy", strategy),
-            &["Recreate", "RollingUpdate"],
-        ),
+        _ => faults.not_supported_as(at, &strategy.to_string(), &["Recreate", "RollingUpdate"]),
     }
     let (deadline, place) = (
         &spec["progressDeadlineSeconds"],
@@ -176,11 +171,7 @@ fn ordered_update(strategy: &Value, at: Place<'_>, faults: &mut Faults) {
         "OnDelete" => {
             if !rolling.is_null() {
                 let why = "only allowed for updateStrategy 'RollingUpdate'";
-                faults.invalid_as(
-                    rolling_at,
-                    &internal::shown("apps.RollingUpdateStatefulSetStrategy", rolling),
-                    why,
-                );
+                faults.invalid_as(rolling_at, &rolling.to_string(), why);
             }
         }
         "RollingUpdate" => {
@@ -198,11 +189,7 @@ fn ordered_update(strategy: &Value, at: Place<'_>, faults: &mut Faults) {
         "" => faults.required(at, ""),
         _ => {
             let why = "must be 'RollingUpdate' or 'OnDelete'";
-            faults.invalid_as(
-                at,
-                &internal::shown("apps.StatefulSetUpdateStrategy", strategy),
-                why,
-            );
+            faults.invalid_as(at, &strategy.to_string(), why);
         }
     }
 }
@@ -242,11 +229,7 @@ pub fn daemon_set(object: &Value, faults: &mut Faults) {
                 _ => {}
             }
         }
-        _ => faults.not_supported_as(
-            at,
-            &internal::shown("apps.DaemonSetUpdateStrategy", strategy),
-            &["RollingUpdate", "OnDelete"],
-        ),
+        _ => faults.not_supported_as(at, &strategy.to_string(), &["RollingUpdate", "OnDelete"]),
     }
 }
 

@@ -10,7 +10,6 @@ use crate::{
     builtin::{pod_spec, pod_spec::scheduling, warnings},
     column::{age, shown, wide},
     field_errors::{Faults, Place, each},
-    internal,
     json::{at, condition, fill, items, list, pairs, text, word},
     print,
 };
@@ -82,7 +81,7 @@ impl Strategy for Node {
         for (index, address) in addresses.iter().enumerate() {
             if addresses[..index].contains(address) {
                 let at = Place::Root("status.addresses");
-                let shown = internal::shown("core.NodeAddress", address);
+                let shown = address.to_string();
                 faults.duplicate_as(at.index(index), &shown);
             }
         }
@@ -101,7 +100,7 @@ fn taints(taints: &Value, faults: &mut Faults) {
         }
         scheduling::taint_effect(&taint["effect"], at.field("effect"), faults);
         if !seen.insert((key, word(&taint["effect"]))) {
-            let shown = internal::shown("core.Taint", taint);
+            let shown = taint.to_string();
             let why = "taints must be unique by key and effect pair";
             faults.duplicate_as(at, &format!("{shown}: {why}"));
         }

@@ -15,8 +15,7 @@ use serde_json::{Value, json};
 use super::pods::qos_class;
 use crate::{
     field_errors::{Faults, Place, each},
-    internal,
-    json::{child, drop_field, items, keep, list, text, word},
+    json::{changed_fields, child, drop_field, items, keep, list, text, word},
 };
 
 /// How often a change is tried again when others come in between.
@@ -140,7 +139,7 @@ pub fn check_ephemeral(new: &Value, old: &Value, faults: &mut Faults) {
                 faults.forbidden(place, &why);
             }
             Some(now) if now != before => {
-                let change = internal::difference("core.EphemeralContainer", before, now);
+                let change = changed_fields(before, now);
                 let why = format!(
                     "existing ephemeral containers \"{name}\" may not be changed\n{change}"
                 );

@@ -16,8 +16,7 @@ use crate::{
     },
     column::{age, shown, wide},
     field_errors::{Faults, Place},
-    internal,
-    json::{at, child, drop_field, drop_nothing, fill, items, keep, text, word},
+    json::{at, changed_fields, child, drop_field, drop_nothing, fill, items, keep, text, word},
     print,
 };
 
@@ -207,7 +206,7 @@ impl Strategy for Claim {
             following(&new["spec"], &old["spec"], is_bound),
         );
         if *was != is {
-            let change = internal::difference("core.PersistentVolumeClaimSpec", was, &is);
+            let change = changed_fields(was, &is);
             let why = format!(
                 "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims\n{change}"
             );
@@ -390,7 +389,7 @@ impl Strategy for Volume {
         }
         let before = source_of(was);
         if source != before {
-            let change = internal::difference("core.PersistentVolumeSource", &before, &source);
+            let change = changed_fields(&before, &source);
             let why = format!("spec.persistentvolumesource is immutable after creation\n{change}");
             faults.forbidden(Place::Root("spec").field("persistentvolumesource"), &why);
         }
@@ -402,7 +401,7 @@ impl Strategy for Volume {
         if !before.is_null() && nodes != before {
             let shown = match nodes {
                 Value::Null => "null".to_owned(),
-                nodes => internal::shown("core.VolumeNodeAffinity", nodes),
+                nodes => nodes.to_string(),
             };
             let why = "field is immutable, except for updating from beta label to GA";
             faults.invalid_as(Place::Root("nodeAffinity"), &shown, why);

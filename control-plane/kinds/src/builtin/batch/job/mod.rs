@@ -13,7 +13,6 @@ use serde_json::{Map, Value, json};
 use crate::{
     builtin::pod_spec,
     field_errors::{Faults, Place, each},
-    internal,
     json::{drop_field, is_true, list, word},
 };
 
@@ -164,7 +163,7 @@ fn success_policy(spec: &Value, at: Place<'_>, faults: &mut Faults) {
         return;
     }
     if spec["completionMode"] != "Indexed" {
-        let shown = internal::shown("batch.SuccessPolicy", policy);
+        let shown = policy.to_string();
         faults.invalid_as(at, &shown, "requires indexed completion mode");
         return;
     }
@@ -375,13 +374,8 @@ pub fn change(new: &Value, old: &Value, faults: &mut Faults) {
             continue;
         }
         let (place, why) = (at.field(field), "field is immutable");
-        let type_ = match field {
-            "podFailurePolicy" => "batch.PodFailurePolicy",
-            "successPolicy" => "batch.SuccessPolicy",
-            _ => "",
-        };
         if new[field].is_object() {
-            faults.invalid_as(place, &internal::shown(type_, &new[field]), why);
+            faults.invalid_as(place, &new[field].to_string(), why);
         } else {
             faults.invalid(place, new[field].clone(), why);
         }
@@ -391,10 +385,10 @@ pub fn change(new: &Value, old: &Value, faults: &mut Faults) {
         let (template, at) = (&new["template"], at.field("template"));
         let why = "field is immutable";
         if may_move {
-            let shown = internal::shown("core.PodSpec", &template["spec"]);
+            let shown = template["spec"].to_string();
             faults.invalid_as(at.field("spec"), &shown, why);
         } else {
-            let shown = internal::shown("core.PodTemplateSpec", template);
+            let shown = template.to_string();
             faults.invalid_as(at, &shown, why);
         }
     }

@@ -9,7 +9,6 @@ use serde_json::Value;
 use super::indexes;
 use crate::{
     field_errors::{Faults, Place, each},
-    internal,
     json::{condition, is_true, list, word},
 };
 
@@ -204,7 +203,7 @@ fn pods(change: &Change<'_>, at: Place<'_>, faults: &mut Faults) {
             .iter()
             .any(|field| !list(&uncounted[*field]).is_empty());
         if (finishes || change.differs("uncountedTerminatedPods")) && is_any {
-            let shown = internal::shown("batch.UncountedTerminatedPods", uncounted);
+            let shown = uncounted.to_string();
             let at = at.field("uncountedTerminatedPods");
             faults.invalid_as(at, &shown, "must be empty for finished job");
         }

@@ -11,7 +11,6 @@ use super::{
 use crate::{
     builtin::{address::unusual, warnings::addresses},
     field_errors::{Faults, Place, each},
-    internal,
     json::{list, number, word},
 };
 
@@ -133,7 +132,7 @@ fn ports(spec: &Value, at: Place<'_>, faults: &mut Faults) {
         let (protocol, number) = (word(&port["protocol"]), number(port, "/port"));
         if !taken.insert((protocol, number)) {
             let key = json!({"protocol": protocol, "port": number});
-            let shown = internal::shown("core.ServicePort", &key);
+            let shown = key.to_string();
             faults.duplicate_as(at, &shown);
         }
         let on_node = port["nodePort"].as_i64().unwrap_or_default();

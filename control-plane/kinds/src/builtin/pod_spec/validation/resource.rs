@@ -8,7 +8,6 @@ use serde_json::Value;
 use super::windows;
 use crate::{
     field_errors::{Faults, Place, each},
-    internal,
     json::{list, quantity, word},
 };
 
@@ -363,7 +362,7 @@ pub fn claims(claims: &Value, at: Place<'_>, faults: &mut Faults) {
             }
         };
         if !why.is_empty() {
-            faults.invalid_as(at, &internal::shown("core.PodResourceClaim", claim), why);
+            faults.invalid_as(at, &claim.to_string(), why);
         }
         for field in given {
             faults.subdomain(at.field(field), word(&claim[field]));

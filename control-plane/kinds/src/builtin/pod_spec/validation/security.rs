@@ -7,7 +7,6 @@ use serde_json::Value;
 use super::{mount::descending, windows};
 use crate::{
     field_errors::{Faults, Place, each},
-    internal,
     json::{list, word},
 };
 
@@ -40,7 +39,7 @@ pub fn of_container(spec: &Value, context: &Value, at: Place<'_>, faults: &mut F
         faults,
     );
     if context["allowPrivilegeEscalation"] == false {
-        let shown = || internal::shown("core.SecurityContext", context);
+        let shown = || context.to_string();
         if context["privileged"] == true {
             let why = "cannot set `allowPrivilegeEscalation` to false and `privileged` to true";
             faults.invalid_as(at, &shown(), why);
@@ -122,7 +121,7 @@ fn profiles(context: &Value, at: Place<'_>, faults: &mut Faults) {
             (_, Some(name)) => {
                 let why = format!("can only be set when {what} type is Localhost");
                 if field == "seccompProfile" {
-                    faults.invalid_as(at, &internal::shown("core.SeccompProfile", profile), &why);
+                    faults.invalid_as(at, &profile.to_string(), &why);
                 } else if TYPES.contains(&type_) {
                     faults.invalid(at, name, &why);
                 }

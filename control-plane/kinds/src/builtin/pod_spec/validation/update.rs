@@ -5,8 +5,7 @@ use serde_json::{Value, json};
 use super::scheduling::tolerations;
 use crate::{
     field_errors::{Faults, Place, each},
-    internal,
-    json::{drop_field, keep, list, number, word},
+    json::{changed_fields, drop_field, keep, list, number, word},
 };
 
 /// Checks the change of a Pod's spec.
@@ -77,7 +76,7 @@ pub fn change(new: &Value, old: &Value, at: Place<'_>, faults: &mut Faults) {
     }
     let is = following(new, old, is_gated);
     if is != *old {
-        let change = internal::difference("core.PodSpec", old, &is);
+        let change = changed_fields(old, &is);
         let why = format!(
             "pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)\n{change}"
         );
@@ -100,7 +99,7 @@ fn narrower(new: &Value, old: &Value, at: Place<'_>, faults: &mut Faults) {
     let (now, before) = (terms(new), terms(old));
     let at = at.field("affinity.nodeAffinity");
     let at = at.field("requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms");
-    let shown = |term: &Value| internal::shown("core.NodeSelectorTerm", term);
+    let shown = |term: &Value| term.to_string();
     if !list(&before).is_empty() && list(&before).len() != list(&now).len() {
         let all = list(&now).iter().map(shown).collect::<Vec<_>>().join(",");
         let all = if now.is_null() {

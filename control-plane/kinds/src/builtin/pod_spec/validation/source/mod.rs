@@ -17,7 +17,6 @@ use super::{
 use crate::{
     builtin::certificates::signer,
     field_errors::{Faults, Place, each},
-    internal,
     json::{list, pairs, word},
 };
 
@@ -426,7 +425,7 @@ fn trust_bundle(bundle: &Value, at: Place<'_>, faults: &mut Faults) {
     match (bundle["name"].as_str(), bundle["signerName"].as_str()) {
         (None, None) => faults.required(at, "either name or signerName must be specified"),
         (Some(_), Some(_)) => {
-            let shown = internal::shown("core.ClusterTrustBundleProjection", bundle);
+            let shown = bundle.to_string();
             faults.invalid_as(at, &shown, "only one of name and signerName may be used");
         }
         (Some(name), None) => {
