@@ -1,4 +1,4 @@
-//! Clients by cluster: what is shared between those of one credential, and between no others.
+//! Creates the cloud client for each cluster. Clients share connections and caches only if they use the same credential.
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
@@ -20,10 +20,10 @@ use crate::{
     transport::{Http, Limits, Proxy, ProxyError, Trust},
 };
 
-/// What a credential's clients share is dropped when nobody asked for it for so long.
+/// The shared state of a credential is dropped after it has been unused for this long.
 const UNUSED: SignedDuration = SignedDuration::from_mins(30);
 
-/// The clients of this process.
+/// The factory for the EKS, GKE and AKS clients of this process.
 pub struct Providers {
     trust: Trust,
     proxy: Option<Proxy>,
@@ -32,7 +32,7 @@ pub struct Providers {
     accounts: Mutex<BTreeMap<Key, Account>>,
 }
 
-/// A credential in a place: a Secret that changes makes another one, so that nothing of the old is used again.
+/// The cache key: provider, location and Secret data. A changed Secret yields a new key, so old state is never reused.
 type Key = (Provider, String, Option<BTreeMap<String, Vec<u8>>>);
 
 struct Account {
@@ -40,7 +40,7 @@ struct Account {
     used: Timestamp,
 }
 
-/// What the clients of one credential share.
+/// The state that all clusters with one credential share.
 #[derive(Clone)]
 enum Common {
     Aws(Aws, Arc<Memory>),
@@ -57,8 +57,8 @@ impl fmt::Debug for Providers {
 }
 
 impl Providers {
-    /// Clients that trust these roots and go by these surroundings: end points, ambient identities, and the proxy of
-    /// `HTTPS_PROXY` and `NO_PROXY`.
+    /// Creates the factory. The environment variables supply endpoint overrides, ambient credentials and the proxy
+    /// (`HTTPS_PROXY`, `NO_PROXY`).
     pub fn new(trust: Trust, surroundings: Surroundings, clock: Clock) -> Result<Self, ProxyError> {
         let either = |names: [&str; 2]| names.into_iter().find_map(|name| surroundings.get(name));
         let direct = either(["NO_PROXY", "no_proxy"]).unwrap_or_default();
@@ -73,7 +73,7 @@ impl Providers {
         })
     }
 
-    /// What the clients of a target's credential share; `make` makes it.
+    /// Returns the shared state for the target's credential, and creates it with `make` if it is not cached.
     fn common(
         &self,
         target: &Target,
@@ -124,7 +124,7 @@ impl Providers {
     }
 }
 
-/// Where a target is: its location, and the URLs of its cloud where the config names them.
+/// Returns the location part of the cache key. For AKS it includes the endpoint URLs that the config names.
 fn place(target: &Target) -> String {
     let mut place = target.provider.location(&target.config).to_owned();
     if target.provider == Provider::Aks {

@@ -1,11 +1,11 @@
-//! Parts of the documents of clouds.
+//! Helpers for the JSON objects of cloud APIs.
 
 use serde_json::{Map, Value, json};
 
-/// The tag or label by which a cluster names the request that made it. It is nobody's to have in a config.
+/// The tag or label that holds the token of the request that created a cluster. It never appears in a config.
 pub const MARK: &str = "evenkeel-made-by";
 
-/// Tags or labels without the mark; none are `{}`.
+/// Returns tags or labels without the creator tag. Null becomes `{}`.
 pub fn unmarked(tags: &Value) -> Value {
     let mut tags = or(tags, json!({}));
     if let Some(tags) = tags.as_object_mut() {
@@ -14,7 +14,7 @@ pub fn unmarked(tags: &Value) -> Value {
     tags
 }
 
-/// Tags or labels that take the place of others, with the mark that those have.
+/// Copies the creator tag from `before` into the tags or labels that replace them.
 pub fn marked(mut tags: Value, before: &Value) -> Value {
     if let Some(mark) = before.get(MARK) {
         tags[MARK] = mark.clone();
@@ -22,19 +22,19 @@ pub fn marked(mut tags: Value, before: &Value) -> Value {
     tags
 }
 
-/// The request that made what has these tags or labels; empty: they do not say.
+/// Returns the token in the creator tag, or an empty string if the tag is missing.
 pub fn made_by(tags: &Value) -> String {
     tags[MARK].as_str().unwrap_or_default().to_owned()
 }
 
-/// Puts a value that is there.
+/// Inserts `value` unless it is null.
 pub fn put(out: &mut Map<String, Value>, field: &str, value: Value) {
     if !value.is_null() {
         out.insert(field.to_owned(), value);
     }
 }
 
-/// A value, or what its absence means.
+/// Returns `value`, or `absent` if it is null.
 pub fn or(value: &Value, absent: Value) -> Value {
     if value.is_null() {
         absent
@@ -43,7 +43,7 @@ pub fn or(value: &Value, absent: Value) -> Value {
     }
 }
 
-/// An object without its members that are null.
+/// Removes the null fields of an object.
 pub fn without_nulls(mut value: Value) -> Value {
     if let Some(members) = value.as_object_mut() {
         members.retain(|_, member| !member.is_null());

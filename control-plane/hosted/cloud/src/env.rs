@@ -1,8 +1,8 @@
-//! What the process was started with, read once: the variables that clouds' tools go by.
+//! A snapshot of the process's environment variables, which configure the cloud clients as they do the clouds' own tools.
 
 use std::collections::BTreeMap;
 
-/// Variables by name. Everything that wants one is given these; nothing reads the environment by itself.
+/// Environment variables by name. They are passed in explicitly; this crate never reads the process environment itself.
 #[derive(Clone, Default)]
 pub struct Surroundings(BTreeMap<String, String>);
 
@@ -13,18 +13,18 @@ impl std::fmt::Debug for Surroundings {
 }
 
 impl Surroundings {
-    /// From pairs, `std::env::vars()` in the program. Empty values count as not there.
+    /// Creates a snapshot from name and value pairs, such as `std::env::vars()`. An empty value counts as unset.
     pub fn new(variables: impl IntoIterator<Item = (String, String)>) -> Self {
         let given = variables.into_iter().filter(|(_, value)| !value.is_empty());
         Self(given.collect())
     }
 
-    /// A variable.
+    /// Returns the value of a variable.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }
 
-    /// Whether a variable says yes.
+    /// Returns whether a variable is `true` (in any case) or `1`.
     pub fn is_on(&self, name: &str) -> bool {
         self.get(name)
             .is_some_and(|value| value.eq_ignore_ascii_case("true") || value == "1")

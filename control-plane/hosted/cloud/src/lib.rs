@@ -1,7 +1,7 @@
-//! The clients of the clouds that hosted clusters live in: they read, send and follow, and decide nothing.
+//! Clients for EKS, GKE and AKS. They read cluster state, start operations and poll them; the hosted controller decides.
 //!
-//! [`transport`] is the one way out; a folder for each cloud knows its API. What a cloud's documents mean and what an
-//! operation sends are plain functions of plain data; only the clients themselves do I/O.
+//! All requests go through [`transport`], and each cloud has its own modules for its API. Decoding API objects and building
+//! requests are pure functions; only the clients do I/O.
 #![deny(missing_docs)]
 
 pub mod aks;
@@ -21,10 +21,10 @@ use std::sync::Arc;
 use evenkeel_hosted::provider::{Class, CloudError};
 use jiff::Timestamp;
 
-/// The wall clock, for signatures and the ends of tokens.
+/// The wall clock, for request signatures and token expiry.
 pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 
-/// An error of ours: the request would be wrong, and the field that makes it so is named.
+/// Returns an error for a config field that would make the request invalid.
 pub(crate) fn invalid(field: &str, why: &str) -> CloudError {
     CloudError {
         class: Class::Invalid,
@@ -34,7 +34,7 @@ pub(crate) fn invalid(field: &str, why: &str) -> CloudError {
     }
 }
 
-/// An error of ours: the credential cannot be used, and its part is named.
+/// Returns an error for a part of a credential that cannot be used.
 pub(crate) fn unusable(part: &str, why: &str) -> CloudError {
     CloudError {
         class: Class::Credentials,
@@ -44,7 +44,7 @@ pub(crate) fn unusable(part: &str, why: &str) -> CloudError {
     }
 }
 
-/// An error of ours: a request that HTTP has no room for.
+/// Returns an error for an HTTP request that could not be built.
 pub(crate) fn unmade(error: &http::Error) -> CloudError {
     CloudError {
         class: Class::Invalid,
@@ -54,12 +54,12 @@ pub(crate) fn unmade(error: &http::Error) -> CloudError {
     }
 }
 
-/// An answer that is not what it should be.
+/// Returns an error for a malformed response.
 pub(crate) fn unreadable(why: &str) -> CloudError {
     CloudError {
         class: Class::Unavailable,
         code: "answer".into(),
-        message: format!("the answer cannot be read: {why}"),
+        message: format!("failed to read the cloud's response: {why}"),
         retry_after: None,
     }
 }

@@ -1,4 +1,4 @@
-//! Bearer tokens from those that give them, as OAuth 2 has them.
+//! Fetches OAuth 2.0 bearer tokens.
 
 use std::time::Duration;
 
@@ -13,14 +13,14 @@ use crate::{
     unreadable,
 };
 
-/// A token is renewed so long before its end.
+/// A token is refreshed this long before it expires.
 const EARLY: SignedDuration = SignedDuration::from_mins(5);
-/// None is taken to be good for longer.
+/// The upper limit on a token's lifetime, whatever the issuer reports.
 const LONGEST: SignedDuration = SignedDuration::from_hours(24);
-/// How long getting one may take, with all attempts.
+/// The timeout of a token request, including all retries.
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// A token and when it ends.
+/// An access token and its expiry time.
 #[derive(Clone)]
 pub struct Token {
     text: String,
@@ -28,7 +28,7 @@ pub struct Token {
 }
 
 impl Token {
-    /// One that is good until then; whatever is said, none lasts longer than a day.
+    /// Creates a token that expires at the given time, or in 24 hours if that is sooner.
     pub fn new(text: &str, end: Timestamp, now: Timestamp) -> Self {
         let longest = now.checked_add(LONGEST).unwrap_or(now);
         Self {
@@ -37,18 +37,18 @@ impl Token {
         }
     }
 
-    /// The token, while it is good for long enough.
+    /// Returns the token unless it is due for a refresh.
     pub fn good(&self, now: Timestamp) -> Option<&str> {
         (self.end.duration_since(now) > EARLY).then_some(&self.text)
     }
 
-    /// The token as it was given.
+    /// Returns the token without checking its expiry.
     pub fn into_text(self) -> String {
         self.text
     }
 }
 
-/// Asks for a token.
+/// Sends a token request and parses the response.
 pub async fn ask(
     http: &Http,
     budget: &Budget,
@@ -60,11 +60,11 @@ pub async fn ask(
     let text = document["access_token"]
         .as_str()
         .filter(|token| !token.is_empty());
-    // The metadata service of Azure writes a text.
+    // The Azure instance metadata service returns `expires_in` as a string.
     let seconds = &document["expires_in"];
     let written = seconds.as_str().and_then(|text| text.parse().ok());
     let (Some(text), Some(seconds)) = (text, seconds.as_i64().or(written)) else {
-        return Err(unreadable("no token in it"));
+        return Err(unreadable("access_token or expires_in is missing"));
     };
     redactor.learn(text);
     let lasts = SignedDuration::from_secs(seconds.clamp(0, LONGEST.as_secs()));
@@ -72,7 +72,7 @@ pub async fn ask(
     Ok(Token::new(text, end, now))
 }
 
-/// What is answered to a request for something like a token.
+/// Sends a request to a token endpoint, with retries, and returns the JSON response.
 pub async fn document(
     http: &Http,
     budget: &Budget,
@@ -97,12 +97,12 @@ async fn once(
     if status.is_success() {
         return Ok(document);
     }
-    // OAuth's way, or that of Google's other services.
+    // `error` is a string in OAuth, and an object in Google's other APIs.
     let wrapped = &document["error"];
     let code = wrapped.as_str().or(wrapped["status"].as_str());
     let class = match (status.as_u16(), code) {
         (429, _) => Class::Throttled,
-        // A metadata service that is being renewed is gone for a minute.
+        // A metadata service returns 410 for about a minute while it is being updated.
         (410 | 500..=599, _) | (_, Some("temporarily_unavailable")) => Class::Unavailable,
         _ => Class::Credentials,
     };
@@ -114,7 +114,7 @@ async fn once(
     Err(CloudError {
         class,
         code: code.unwrap_or_else(|| format!("http-{}", status.as_u16())),
-        message: words.unwrap_or_else(|| format!("no token: {status}")),
+        message: words.unwrap_or_else(|| format!("failed to get an access token: {status}")),
         retry_after: answer.retry_after(),
     })
 }

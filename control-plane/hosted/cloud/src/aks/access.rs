@@ -1,4 +1,4 @@
-//! The way into a cluster.
+//! Credentials for the API server of an AKS cluster.
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use evenkeel_hosted::provider::{Access, Class, CloudError};
@@ -8,10 +8,10 @@ use serde::Deserialize;
 use super::{Aks, request::VERSION};
 use crate::{azure::Condition, transport::Call, unreadable};
 
-/// The application that API servers take tokens of directories for, in every cloud of Azure's.
+/// The id of the Microsoft Entra application that AKS API servers accept tokens for. It is the same in every Azure cloud.
 const SERVER: &str = "6dae42f8-4368-4678-94ff-3960e28e3630";
 
-/// As much of a kubeconfig as is gone by.
+/// The fields of a kubeconfig that this client uses.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
 struct Kubeconfig {
@@ -44,8 +44,8 @@ struct Login {
 }
 
 impl Aks {
-    /// The administrator's, where the cluster has local accounts; else that of whoever we are, by a token of the
-    /// directory.
+    /// Returns the API server's address, its CA and a token. The token is the cluster admin's if local accounts are enabled,
+    /// and otherwise a Microsoft Entra token for this client's own identity.
     pub(super) async fn way_in(&self) -> Result<Access, CloudError> {
         let not_yet = |what: &str| CloudError {
             class: Class::NotFound,
@@ -53,7 +53,7 @@ impl Aks {
             message: format!("the cluster has no {what} yet"),
             retry_after: None,
         };
-        let cluster = self.raw().await?.ok_or_else(|| not_yet("record"))?;
+        let cluster = self.raw().await?.ok_or_else(|| not_yet("cloud resource"))?;
         let is_remote = cluster["properties"]["disableLocalAccounts"] == true;
         let (action, list) = if is_remote {
             (
@@ -79,11 +79,12 @@ impl Aks {
             .ok_or_else(|| not_yet("kubeconfig"))?;
         let text = BASE64_STANDARD.decode(text).ok();
         let text = text.and_then(|text| String::from_utf8(text).ok());
-        // The parser's words may quote a token.
+        // Discard the parser's error, because it may quote a token.
         let kubeconfig = text.and_then(|text| serde_saphyr::from_str::<Kubeconfig>(&text).ok());
-        let kubeconfig = kubeconfig.ok_or_else(|| unreadable("no kubeconfig"))?;
+        let kubeconfig = kubeconfig
+            .ok_or_else(|| unreadable("the kubeconfig is not valid base64-encoded YAML"))?;
         let place = kubeconfig.clusters.into_iter().next();
-        let place = place.ok_or_else(|| not_yet("end point"))?.cluster;
+        let place = place.ok_or_else(|| not_yet("API server endpoint"))?.cluster;
         let ca = BASE64_STANDARD
             .decode(&place.certificate_authority_data)
             .ok();
@@ -93,14 +94,14 @@ impl Aks {
             let user = kubeconfig.users.into_iter().next();
             let token = user.map(|user| user.user.token).unwrap_or_default();
             if token.is_empty() {
-                return Err(unreadable("the administrator's kubeconfig has no token"));
+                return Err(unreadable("the admin kubeconfig has no token"));
             }
             self.azure.learn(&token);
             token
         };
         Ok(Access {
             server: place.server,
-            ca: ca.ok_or_else(|| not_yet("certificate authority"))?,
+            ca: ca.ok_or_else(|| not_yet("CA certificate"))?,
             token,
         })
     }

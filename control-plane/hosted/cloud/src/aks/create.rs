@@ -1,4 +1,4 @@
-//! Documents of clusters and pools that are not there yet. What a config leaves out is AKS' to choose.
+//! Request bodies that create AKS clusters and agent pools. AKS chooses a default for each field that the config omits.
 
 use evenkeel_hosted::provider::CloudError;
 use serde_json::{Map, Value, json};
@@ -9,18 +9,18 @@ use super::{
 };
 use crate::{document::without_nulls, invalid};
 
-/// The longest name of a resource.
+/// The maximum length of an Azure resource name.
 const LONGEST: usize = 90;
-/// The longest name of a pool.
+/// The maximum length of an agent pool name.
 const LONGEST_POOL: usize = 12;
 
-/// Whether a text may be the name of a resource in a path.
+/// Returns whether `name` is a valid Azure resource name, and so is safe to use in a URL path.
 pub(super) fn is_name(name: &str) -> bool {
     let good = |c: char| c.is_ascii_alphanumeric() || "-_.()".contains(c);
     !name.is_empty() && name.len() <= LONGEST && !name.ends_with('.') && name.chars().all(good)
 }
 
-/// Holds a pool's name against what AKS allows.
+/// Validates an agent pool name against the AKS naming rules.
 pub(super) fn check_pool(name: &str) -> Result<(), CloudError> {
     let good = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let begins = name.starts_with(|c: char| c.is_ascii_lowercase());
@@ -29,12 +29,12 @@ pub(super) fn check_pool(name: &str) -> Result<(), CloudError> {
     }
     let field = format!("nodePools[{name}]");
     let why = format!(
-        "a pool's name is 1 to {LONGEST_POOL} lower-case letters and digits, a letter first"
+        "the pool name must be 1 to {LONGEST_POOL} lowercase letters or digits and start with a letter"
     );
     Err(invalid(&field, &why))
 }
 
-/// The document of a new cluster, without the secret of a service principal. `subscription` is `/subscriptions/s`.
+/// Builds the body for a new cluster, without the service principal's secret. `subscription` has the form `/subscriptions/s`.
 pub(super) fn cluster(subscription: &str, config: &Value) -> Result<Value, CloudError> {
     let mut properties = Map::new();
     let mut set = |name: &str, value: Value| {
@@ -49,7 +49,7 @@ pub(super) fn cluster(subscription: &str, config: &Value) -> Result<Value, Cloud
     };
     set("dnsPrefix", prefix);
     set("nodeResourceGroup", filled(config, "nodeResourceGroup"));
-    // AKS knows no bridge any more: `dockerBridgeCidr` is not sent.
+    // `dockerBridgeCidr` is not sent, because the AKS API has dropped that field.
     let network = json!({
         "networkPlugin": filled(config, "networkPlugin"),
         "networkPolicy": filled(config, "networkPolicy"),
@@ -104,8 +104,11 @@ fn linux(config: &Value) -> Result<Value, CloudError> {
     let user = filled(config, "linuxAdminUsername");
     match (user.is_null(), key.is_null()) {
         (true, true) => Ok(Value::Null),
-        (false, true) => Err(invalid("sshPublicKey", "an administrator needs a key")),
-        // Rancher's name, where nobody gives one.
+        (false, true) => Err(invalid(
+            "sshPublicKey",
+            "is required when linuxAdminUsername is set",
+        )),
+        // The default user name is the same as Rancher's.
         (no_user, false) => {
             let user = if no_user { json!("azureuser") } else { user };
             Ok(json!({"adminUsername": user, "ssh": {"publicKeys": [{"keyData": key}]}}))
@@ -130,25 +133,33 @@ fn pools(subscription: &str, config: &Value) -> Result<Value, CloudError> {
     });
     let mut pools = pools.collect::<Result<Vec<_>, CloudError>>()?;
     match &mut pools[..] {
-        [] => return Err(invalid("nodePools", "a new cluster needs at least one")),
+        [] => {
+            return Err(invalid(
+                "nodePools",
+                "a new cluster needs at least one node pool",
+            ));
+        }
         [only] if only["mode"].is_null() => only["mode"] = "System".into(),
         pools if pools.iter().all(|pool| pool["mode"] != "System") => {
-            return Err(invalid("nodePools", "one of them needs mode System"));
+            return Err(invalid(
+                "nodePools",
+                "at least one node pool needs mode System",
+            ));
         }
         _ => {}
     }
     Ok(pools.into())
 }
 
-/// The id of the subnet that a config names.
+/// Returns the resource id of the subnet that the config names, or null if it names none.
 fn subnet(subscription: &str, config: &Value) -> Result<Value, CloudError> {
     let part = |field: &str| filled(config, field).as_str().map(str::to_owned);
     let (network, subnet) = (part("virtualNetwork"), part("subnet"));
     let (Some(network), Some(subnet)) = (&network, &subnet) else {
         return match (network, subnet) {
             (None, None) => Ok(Value::Null),
-            (None, _) => Err(invalid("virtualNetwork", "a subnet needs its network")),
-            (_, _) => Err(invalid("subnet", "a network needs a subnet")),
+            (None, _) => Err(invalid("virtualNetwork", "is required when subnet is set")),
+            (_, _) => Err(invalid("subnet", "is required when virtualNetwork is set")),
         };
     };
     let group = part("virtualNetworkResourceGroup").or_else(|| part("resourceGroup"));
@@ -159,7 +170,7 @@ fn subnet(subscription: &str, config: &Value) -> Result<Value, CloudError> {
         ("subnet", subnet),
     ] {
         if !is_name(name) {
-            return Err(invalid(field, "is no name of Azure's"));
+            return Err(invalid(field, "is not a valid Azure resource name"));
         }
     }
     Ok(json!(format!(
@@ -167,7 +178,7 @@ fn subnet(subscription: &str, config: &Value) -> Result<Value, CloudError> {
     )))
 }
 
-/// A pool's properties out of its config; members may be null.
+/// Builds the properties of an agent pool from its config. Fields of the result may be null.
 pub(super) fn pool(name: &str, config: &Value) -> Result<Value, CloudError> {
     check_pool(name)?;
     let scales = config["enableAutoScaling"] == true;
@@ -207,7 +218,7 @@ pub(super) fn pool(name: &str, config: &Value) -> Result<Value, CloudError> {
     Ok(pool)
 }
 
-/// A value that says something, or null.
+/// Returns the value of a field, or null if it is an empty string, list or map.
 fn filled(config: &Value, field: &str) -> Value {
     let value = &config[field];
     let says = match value {

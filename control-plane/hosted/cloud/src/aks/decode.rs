@@ -1,14 +1,14 @@
-//! From AKS' documents to the shape of the config.
+//! Converts AKS API objects to the shape of the HostedCluster config.
 //!
-//! Azure compares its words and ids without regard to case, and answers in a case of its own: what somebody wrote in
-//! another one stays as it is written.
+//! Azure compares enum values and ids case-insensitively and may return them in another case. A value that differs from the
+//! config only in case keeps the config's spelling.
 
 use serde_json::{Map, Value, json};
 
 use crate::document::{or, put, unmarked};
 
-/// The config's shape of a cluster. `config` gives what is not the cloud's to say, and the way in which somebody wrote
-/// what means the same.
+/// Converts a managed cluster to the config's shape. `config` supplies the fields that AKS does not report, and the user's
+/// spelling of equivalent values.
 pub fn cluster(config: &Value, cluster: &Value) -> Value {
     let mut out = Map::new();
     for field in [
@@ -108,13 +108,13 @@ pub fn cluster(config: &Value, cluster: &Value) -> Value {
     Value::Object(out)
 }
 
-/// The add-ons that are modelled, by their names in AKS.
+/// The AKS names of the add-ons that the config models.
 pub(super) const ROUTING: &str = "httpApplicationRouting";
 pub(super) const MONITORING: &str = "omsAgent";
-/// The member of the monitoring add-on that names its workspace.
+/// The key in the monitoring add-on's config that holds the Log Analytics workspace id.
 pub(super) const WORKSPACE: &str = "logAnalyticsWorkspaceResourceID";
 
-/// A member by its name in any case, which Azure does not keep (`omsagent`, `azurepolicy`).
+/// Looks up a key case-insensitively, because Azure does not preserve case (`omsagent`, `azurepolicy`).
 pub(super) fn member<'a>(object: &'a Value, name: &str) -> Option<(&'a String, &'a Value)> {
     let mut members = object.as_object()?.iter();
     members.find(|(key, _)| key.eq_ignore_ascii_case(name))
@@ -159,8 +159,8 @@ fn identity(out: &mut Map<String, Value>, config: &Value, identity: &Value) {
     );
 }
 
-/// A version as exact as the config's. AKS says what it was asked for, which may leave the patch to it, and beside that what
-/// runs.
+/// Returns the version with the same precision as the config's. AKS reports both the requested version, which may omit the
+/// patch number, and the version that is running.
 fn version(wanted: &Value, asked: &Value, runs: &Value) -> Value {
     let parts = |version: &Value| version.as_str().unwrap_or_default().matches('.').count();
     let is_exact = || {
@@ -174,7 +174,7 @@ fn version(wanted: &Value, asked: &Value, runs: &Value) -> Value {
     }
 }
 
-/// The config's shape of a pool: of its profile in the cluster's document, or of the properties of its own.
+/// Converts an agent pool to the config's shape. `pool` is its profile in the cluster object, or its own `properties`.
 pub fn pool(wanted: &Value, pool: &Value) -> Value {
     let mut out = Map::new();
     let settings = &pool["upgradeSettings"];
@@ -218,7 +218,7 @@ pub fn pool(wanted: &Value, pool: &Value) -> Value {
     let scales = pool["enableAutoScaling"] == true;
     put(&mut out, "enableAutoScaling", json!(scales));
     for field in ["minCount", "maxCount"] {
-        // While it does not scale itself they mean nothing, and AKS keeps none.
+        // AKS does not store the bounds while autoscaling is off, so report the config's values.
         let idle = !scales && wanted["enableAutoScaling"] != true;
         let value = if idle { &wanted[field] } else { &pool[field] };
         put(&mut out, field, value.clone());
@@ -226,7 +226,7 @@ pub fn pool(wanted: &Value, pool: &Value) -> Value {
     Value::Object(out)
 }
 
-/// A value in the case in which somebody wrote it.
+/// Returns the config's spelling of a value if AKS reports the same value in another case.
 fn as_written(wanted: &Value, shown: Value) -> Value {
     match (wanted.as_str(), shown.as_str()) {
         (Some(wanted), Some(text)) if wanted.eq_ignore_ascii_case(text) => wanted.into(),
@@ -234,7 +234,7 @@ fn as_written(wanted: &Value, shown: Value) -> Value {
     }
 }
 
-/// A setting of the autoscaler as the config has it.
+/// Converts a cluster autoscaler setting to a string, which is how the config holds it.
 pub(super) fn as_text(value: &Value) -> Option<Value> {
     match value {
         Value::Null => None,
@@ -301,14 +301,14 @@ mod tests {
         for (config, field, want) in table {
             assert_eq!(cluster(&config, &raw)[field], want, "{config} {field}");
         }
-        // rancher#34244: an add-on that AKS does not mention is off, and not unknown.
+        // Rancher issue 34244: an add-on that AKS does not report is disabled, not unknown.
         let bare = cluster(&json!({}), &json!({}));
         for field in ["httpApplicationRouting", "monitoring"] {
             assert_eq!(bare[field], false, "{field}");
         }
     }
 
-    /// Regression: a patch above the one that AKS had chosen could not be asked for.
+    /// A user must be able to request a higher patch version than the one that AKS chose.
     #[test]
     fn versions_are_as_exact_as_the_configs() {
         let shown =
@@ -320,9 +320,9 @@ mod tests {
         assert_eq!(
             shown("1.35.9", "1.35.9", runs.clone()),
             "1.35.9",
-            "on its way"
+            "upgrade in progress"
         );
-        assert_eq!(shown("1.36.1", "1.36", runs), "1.36", "on its way");
+        assert_eq!(shown("1.36.1", "1.36", runs), "1.36", "upgrade in progress");
         assert_eq!(shown("1.35.9", "1.35", json!(null)), "1.35");
     }
 

@@ -1,6 +1,6 @@
-//! AKS: managed clusters with agent pools.
+//! The client for Azure Kubernetes Service (AKS): managed clusters and their agent pools.
 //!
-//! What its documents mean ([`decode`]) and what operations send ([`request`]) are plain functions; [`Aks`] asks.
+//! [`decode`] converts API objects and [`request`] builds requests, both as pure functions. [`Aks`] does the I/O.
 
 mod access;
 mod create;
@@ -24,30 +24,30 @@ use crate::{
     transport::Call,
 };
 
-/// The longest name of a cluster.
+/// The maximum length of a cluster name.
 const LONGEST: usize = 63;
-/// The right to read clusters.
+/// The Azure permission that is needed to read a cluster.
 const READ: &str = "Microsoft.ContainerService/managedClusters/read";
 
-/// One cluster.
+/// The client for one AKS cluster.
 #[derive(Debug)]
 pub struct Aks {
     azure: Azure,
     config: Value,
-    /// The path of its resource.
+    /// The cluster's Azure resource id, which is also its URL path.
     cluster: String,
 }
 
 impl Aks {
-    /// A client for the cluster of a config. Its names become parts of paths, and are held against what Azure allows.
+    /// Creates a client for the cluster in `config`. Validates the resource group and cluster names, which go into URL paths.
     pub fn new(azure: Azure, config: Value) -> Result<Self, CloudError> {
         let name = |field: &str| match config[field].as_str().unwrap_or_default() {
             name if create::is_name(name) => Ok(name.to_owned()),
-            _ => Err(invalid(field, "is no name of Azure's")),
+            _ => Err(invalid(field, "is not a valid Azure resource name")),
         };
         let (group, cluster) = (name("resourceGroup")?, name("clusterName")?);
         if cluster.len() > LONGEST {
-            return Err(invalid("clusterName", "has more than 63 characters"));
+            return Err(invalid("clusterName", "must be at most 63 characters"));
         }
         let subscription = azure.subscription();
         let cluster = format!(
@@ -69,7 +69,7 @@ impl Aks {
         }
     }
 
-    /// The cluster's document.
+    /// Fetches the managed cluster object, or `None` if the cluster does not exist.
     async fn raw(&self) -> Result<Option<Value>, CloudError> {
         self.look(READ, format!("{}?{VERSION}", self.cluster)).await
     }
@@ -87,7 +87,10 @@ impl Aks {
             place(&self.config["resourceLocation"]),
         );
         if is != wanted {
-            let why = format!("the cluster of this name is in {}", self.azure.clean(&is));
+            let why = format!(
+                "a cluster with this name exists in another location: {}",
+                self.azure.clean(&is)
+            );
             return Err(invalid("resourceLocation", &why));
         }
         let properties = &cluster["properties"];
@@ -158,7 +161,7 @@ impl Aks {
         })
     }
 
-    /// A cluster without an identity of its own acts as the application of the credential.
+    /// Sets the credential's application as the service principal of a new cluster that has no managed identity.
     fn principal(&self, config: &Value, call: &mut Call) -> Result<(), CloudError> {
         if config["managedIdentity"] != false {
             return Ok(());
@@ -166,7 +169,7 @@ impl Aks {
         let (client, secret) = self.azure.application().ok_or_else(|| {
             invalid(
                 "managedIdentity",
-                "without one, the credential must be an application with a secret",
+                "when false, the credential must be a service principal with a client secret",
             )
         })?;
         if let Some(body) = &mut call.body {
@@ -176,7 +179,7 @@ impl Aks {
         Ok(())
     }
 
-    /// Makes the resource group. It stays when the cluster goes: others may have moved in.
+    /// Creates the resource group. It is not deleted with the cluster, because it may hold other resources by then.
     async fn home(&self, subscription: &str) -> Result<(), CloudError> {
         let group = self.config["resourceGroup"].as_str().unwrap_or_default();
         let call = Call {

@@ -1,4 +1,4 @@
-//! Operations until they are over, and states that something runs.
+//! Polls AKS operations, and derives a cluster's activity and problems from provisioning states.
 
 use evenkeel_hosted::{
     merge,
@@ -15,7 +15,7 @@ use crate::{
     transport::Call,
 };
 
-/// The id of an operation that is followed by the state of what it changes.
+/// The placeholder id of an operation that is tracked through the `provisioningState` of the resource that it changes.
 pub(super) const STATE: &str = "provisioningState";
 
 impl Aks {
@@ -24,7 +24,7 @@ impl Aks {
         operation: &Operation,
         id: &str,
     ) -> Result<Progress, CloudError> {
-        // An id is taken for nothing but an operation of this subscription.
+        // Only request the id as a path if it lies within this subscription.
         let ours = format!("/subscriptions/{}/", self.azure.subscription());
         let is_ours = id
             .get(..ours.len())
@@ -36,7 +36,7 @@ impl Aks {
             );
             match self.azure.send(&call, &Condition::None).await {
                 Ok(reply) => return Ok(self.of_operation(&reply)),
-                // Operations are forgotten after a while; what they did stays.
+                // Azure expires old operations, so fall back to the state of the resource.
                 Err(error) if error.class == evenkeel_hosted::provider::Class::NotFound => {}
                 Err(error) => return Err(error),
             }
@@ -45,7 +45,7 @@ impl Aks {
         Ok(self.of_state(operation, thing.as_ref()))
     }
 
-    /// What an operation changes: the properties of a pool, or of the cluster.
+    /// Fetches the `properties` of the agent pool or cluster that an operation changes.
     async fn thing(&self, operation: &Operation) -> Result<Option<Value>, CloudError> {
         let document = match operation.pool() {
             None => self.raw().await?,
@@ -82,15 +82,17 @@ impl Aks {
             return if is_deletion {
                 Progress::Succeeded
             } else {
-                Progress::Failed("what was to be changed is gone".into())
+                Progress::Failed("the cluster or node pool was not found".into())
             };
         };
         match state(properties) {
-            "Succeeded" if is_deletion => Progress::Failed("it is still there".into()),
+            "Succeeded" if is_deletion => Progress::Failed(
+                "the cluster or node pool still exists after the delete request".into(),
+            ),
             "Succeeded" => Progress::Succeeded,
             state @ ("Failed" | "Canceled") => {
                 let words = said(&properties["status"]["provisioningError"]);
-                let words = words.unwrap_or_else(|| format!("its state is {state}"));
+                let words = words.unwrap_or_else(|| format!("the provisioning state is {state}"));
                 Progress::Failed(self.azure.clean(&words))
             }
             _ => Progress::Running(None),
@@ -111,7 +113,7 @@ impl Aks {
             }
             (_, None) => Found::Nothing,
             (Operation::CreateCluster { .. } | Operation::CreatePool { .. }, Some(_)) => running(),
-            // A request that was taken shows at once; until it is over the state says so.
+            // AKS shows the new values as soon as it accepts a request. The provisioning state tells when it has finished.
             (_, Some(_)) => {
                 let seen = self.seen().await?;
                 let is_so = seen
@@ -129,20 +131,20 @@ fn is_deletion(operation: &Operation) -> bool {
     )
 }
 
-/// Whether an answer that names no operation leaves nothing to follow.
+/// Returns whether a response without an async operation URL means that the operation is already complete.
 pub(super) fn is_over(operation: &Operation, reply: &Reply) -> bool {
     let is_gone = is_deletion(operation) && reply.status == StatusCode::NO_CONTENT;
     is_gone || (!is_deletion(operation) && state(&reply.document["properties"]) == "Succeeded")
 }
 
-/// The state of a cluster or pool; one that has none is at rest.
+/// Returns the provisioning state of a cluster or pool. A missing state counts as `Succeeded`.
 fn state(properties: &Value) -> &str {
     properties["provisioningState"]
         .as_str()
         .unwrap_or("Succeeded")
 }
 
-/// Code and words of an error; `None`: there is none.
+/// Formats an Azure error as `code: message`. Returns `None` if it has neither.
 fn said(error: &Value) -> Option<String> {
     let code = error["code"].as_str().unwrap_or_default();
     match (code, azure::words(error)) {
@@ -160,8 +162,8 @@ fn pools(properties: &Value) -> impl Iterator<Item = (&str, &Value)> {
     pools.map(|pool| (pool["name"].as_str().unwrap_or_default(), pool))
 }
 
-/// Whether something runs, as the states say. A cluster whose last operation failed is pushed to all the same: the next
-/// PUT is what heals it.
+/// Derives the cluster's activity from its provisioning states. A cluster whose last operation failed still receives updates,
+/// because the next PUT is what repairs it.
 pub(super) fn activity(properties: &Value) -> Activity {
     let is = state(properties);
     if !matches!(is, "Succeeded" | "Failed" | "Canceled") {
@@ -186,12 +188,12 @@ fn ill(properties: &Value) -> impl Iterator<Item = (&str, &Value)> {
     pools(properties).filter(|(_, pool)| matches!(state(pool), "Failed" | "Canceled"))
 }
 
-/// The names of pools that are ill.
+/// Returns the names of the pools whose provisioning failed or was canceled.
 pub(super) fn failed(properties: &Value) -> Vec<String> {
     ill(properties).map(|(name, _)| name.to_owned()).collect()
 }
 
-/// Pools that are ill, in AKS' words.
+/// Returns a message, with the AKS error, for each pool whose provisioning failed or was canceled.
 pub(super) fn problems(properties: &Value) -> Vec<String> {
     let told = ill(properties).map(|(name, pool)| {
         let words = said(&pool["status"]["provisioningError"]);

@@ -1,5 +1,5 @@
-//! What operations send. A PUT replaces a whole document: it is made out of the one that was seen, with what is to
-//! change put over it, so that what nobody models stays.
+//! Builds the AKS request for each operation. A PUT replaces the whole object, so its body is the observed object with the
+//! changes applied. This preserves the fields that the config does not model.
 
 use evenkeel_hosted::{change::Step, merge, operation::Operation, provider::CloudError};
 use evenkeel_shared::hosted::Provider;
@@ -17,17 +17,17 @@ use crate::{
     transport::Call,
 };
 
-/// The API whose documents have etags.
+/// An API version whose objects have etags.
 pub(super) const VERSION: &str = "api-version=2026-05-01";
-/// The right to change clusters.
+/// The Azure permission that is needed to create or update a cluster.
 pub(super) const WRITE: &str = "Microsoft.ContainerService/managedClusters/write";
-/// Settings of the autoscaler that are no texts in AKS.
+/// The cluster autoscaler settings that are booleans in AKS. The others are strings.
 const FLAGS: [&str; 3] = [
     "daemonset-eviction-for-empty-nodes",
     "daemonset-eviction-for-occupied-nodes",
     "ignore-daemonsets-utilization",
 ];
-/// What AKS says of a pool and takes no part in a PUT.
+/// The read-only fields of an agent pool, which are removed from a PUT.
 const TOLD: [&str; 5] = [
     "eTag",
     "provisioningState",
@@ -36,22 +36,22 @@ const TOLD: [&str; 5] = [
     "status",
 ];
 
-/// What requests are made from.
+/// The cluster's identity and observed state, from which requests are built.
 #[derive(Clone, Copy, Debug)]
 pub struct From<'a> {
-    /// `/subscriptions/s`
+    /// The subscription's path: `/subscriptions/s`.
     pub subscription: &'a str,
-    /// `/subscriptions/s/resourceGroups/g/providers/Microsoft.ContainerService/managedClusters/n`
+    /// The cluster's path: `/subscriptions/s/resourceGroups/g/providers/Microsoft.ContainerService/managedClusters/n`.
     pub cluster: &'a str,
-    /// The cluster as it was seen, in the shape of the config; null: there is none.
+    /// The observed cluster in the shape of the config, or null if the cluster does not exist.
     pub upstream: &'a Value,
-    /// AKS' own document; null: there is none.
+    /// The managed cluster object as AKS returned it, or null if the cluster does not exist.
     pub raw: &'a Value,
 }
 
-/// The request of an operation, and what must hold for it.
+/// Builds the request for an operation, together with its precondition.
 pub fn call(from: From<'_>, operation: &Operation) -> Result<(Call, Condition), CloudError> {
-    // The config's shape of what is to be there when it is done.
+    // The expected state after the operation, in the shape of the config.
     let after = merge::settle(Provider::Aks, from.upstream, operation);
     let path = format!("{}?{VERSION}", from.cluster);
     let whole = |body: Value| {
@@ -95,7 +95,7 @@ pub fn call(from: From<'_>, operation: &Operation) -> Result<(Call, Condition), 
         Operation::CreatePool { name, config } => {
             let mut pool = create::pool(name, config)?;
             if pool["vnetSubnetID"].is_null() {
-                // Pools of a cluster are in one network: where the others are.
+                // All pools of a cluster must be in one virtual network, so default to the subnet of the first pool.
                 let others = &from.raw["properties"]["agentPoolProfiles"];
                 let subnet = others.pointer("/0/vnetSubnetID").cloned();
                 pool["vnetSubnetID"] = subnet.unwrap_or_default();
@@ -113,7 +113,12 @@ pub fn call(from: From<'_>, operation: &Operation) -> Result<(Call, Condition), 
             Ok((delete(action, of_pool(from, name)?), condition))
         }
         Operation::UpdatePool { name, .. } => {
-            let none = || invalid(&format!("nodePools[{name}]"), "there is no such pool");
+            let none = || {
+                invalid(
+                    &format!("nodePools[{name}]"),
+                    "the node pool does not exist",
+                )
+            };
             let raw = find(from.raw, name).ok_or_else(none)?;
             let pools = after["nodePools"].as_array().into_iter().flatten();
             let after = pools.clone().find(|pool| pool["name"] == **name);
@@ -126,10 +131,10 @@ pub fn call(from: From<'_>, operation: &Operation) -> Result<(Call, Condition), 
                 over_pool(&mut pool, name, field, after)?;
             }
             let not_ours: &[&str] = if pool["enableAutoScaling"] == true {
-                // Its own by now: the number that was read is one that it leaves.
+                // The autoscaler owns the node count, and the observed value may already be stale.
                 &["count"]
             } else {
-                // AKS takes no bounds of a pool that does not scale itself, whoever switched it off.
+                // AKS rejects bounds while autoscaling is off, even if it was turned off outside this config.
                 &["minCount", "maxCount"]
             };
             for field in not_ours {
@@ -161,7 +166,7 @@ fn delete(action: &'static str, path: String) -> Call {
     }
 }
 
-/// A document's etag as a condition. A document without one is from before AKS had them.
+/// Returns an `If-Match` precondition for the object's etag. Objects that predate etags in AKS get no precondition.
 fn etag(document: &Value) -> Condition {
     match document["eTag"].as_str().filter(|etag| !etag.is_empty()) {
         Some(etag) => Condition::Match(etag.to_owned()),
@@ -174,13 +179,13 @@ fn find<'a>(raw: &'a Value, name: &str) -> Option<&'a Value> {
     pools.iter().find(|pool| pool["name"] == *name)
 }
 
-/// A pool's path. Its name is held against what AKS allows.
+/// Validates an agent pool's name and returns the pool's URL path.
 pub(super) fn of_pool(from: From<'_>, name: &str) -> Result<String, CloudError> {
     create::check_pool(name)?;
     Ok(format!("{}/agentPools/{name}?{VERSION}", from.cluster))
 }
 
-/// The names of the fields that an operation changes, this many steps into their paths.
+/// Returns the names of the fields that an operation changes, taken from segment `at` of each field path.
 fn changed(operation: &Operation, at: usize) -> impl Iterator<Item = &str> {
     let steps = operation
         .changes()
@@ -194,7 +199,7 @@ fn changed(operation: &Operation, at: usize) -> impl Iterator<Item = &str> {
         .flatten()
 }
 
-/// The cluster's document as it is, as a PUT takes it: without what only AKS says.
+/// Returns the observed cluster object without its read-only fields, ready to be the body of a PUT.
 fn standing(raw: &Value) -> Value {
     let mut body = raw.clone();
     if let Some(members) = body.as_object_mut() {
@@ -214,7 +219,7 @@ fn standing(raw: &Value) -> Value {
     }
     let given = body.pointer_mut("/identity/userAssignedIdentities");
     for (_, identity) in given.and_then(Value::as_object_mut).into_iter().flatten() {
-        // Its ids are AKS' to say.
+        // The client and principal ids are read-only.
         *identity = json!({});
     }
     let pools = body.pointer_mut("/properties/agentPoolProfiles");
@@ -229,7 +234,7 @@ fn standing(raw: &Value) -> Value {
     body
 }
 
-/// A pool without what only AKS says.
+/// Returns an agent pool without its read-only fields.
 fn told(pool: &Value) -> Value {
     let mut pool = pool.clone();
     if let Some(members) = pool.as_object_mut() {
@@ -238,7 +243,7 @@ fn told(pool: &Value) -> Value {
     pool
 }
 
-/// Puts one field of a config over a cluster's properties.
+/// Applies one config field to the `properties` of a cluster.
 fn over(
     subscription: &str,
     properties: &mut Value,
@@ -276,7 +281,7 @@ fn over(
         "autoScalerProfile" => {
             let mut settings = scaler(&value)?;
             for (name, setting) in settings.as_object_mut().into_iter().flatten() {
-                // What does not change keeps the type that AKS gave it.
+                // An unchanged setting keeps the JSON type that AKS returned.
                 let standing = &properties[field][name.as_str()];
                 if as_text(standing).as_ref() == value.get(name) {
                     *setting = standing.clone();
@@ -289,7 +294,7 @@ fn over(
     Ok(())
 }
 
-/// Puts one field of a config over a pool's properties.
+/// Applies one config field to the `properties` of an agent pool.
 fn over_pool(pool: &mut Value, name: &str, field: &str, after: &Value) -> Result<(), CloudError> {
     let value = after[field].clone();
     match field {
@@ -313,13 +318,13 @@ fn over_pool(pool: &mut Value, name: &str, field: &str, after: &Value) -> Result
     Ok(())
 }
 
-/// A member that is an object, made where it is not.
+/// Returns the nested object `name`, and creates it if it is missing.
 fn section<'a>(value: &'a mut Value, name: &str) -> &'a mut Value {
     value[name] = or(&value[name], json!({}));
     &mut value[name]
 }
 
-/// The monitoring add-on as a config has it.
+/// Builds the monitoring add-on's profile from the config.
 pub(super) fn monitoring(subscription: &str, config: &Value) -> Result<Value, CloudError> {
     if config["monitoring"] != true {
         return Ok(json!({"enabled": false}));
@@ -328,7 +333,7 @@ pub(super) fn monitoring(subscription: &str, config: &Value) -> Result<Value, Cl
         part if create::is_name(part) => Ok(part.to_owned()),
         _ => Err(invalid(
             field,
-            "monitoring needs a workspace and its resource group",
+            "must be a valid Azure resource name when monitoring is enabled",
         )),
     };
     let id = format!(
@@ -339,7 +344,7 @@ pub(super) fn monitoring(subscription: &str, config: &Value) -> Result<Value, Cl
     Ok(json!({"enabled": true, "config": {WORKSPACE: id}}))
 }
 
-/// The autoscaler's settings, in AKS' types.
+/// Converts the cluster autoscaler settings from strings to the types that AKS expects.
 pub(super) fn scaler(settings: &Value) -> Result<Value, CloudError> {
     let settings = settings.as_object().into_iter().flatten();
     let settings = settings.map(|(name, value)| {

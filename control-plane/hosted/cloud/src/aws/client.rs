@@ -1,4 +1,4 @@
-//! Requests to AWS: signed, sent, tried again, and what was answered.
+//! The AWS API client: signs requests, sends them with retries, and decodes the responses.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,24 +15,24 @@ use crate::{
     unmade, unreadable,
 };
 
-/// How long a request may take with all its attempts.
+/// The timeout of one request, including all retries.
 const DEADLINE: Duration = Duration::from_mins(1);
-/// Requests of one account in one region in a second, and at once: well below AWS' own limits.
+/// The rate limit for one account in one region: requests per second, and burst size. Both are well below the AWS limits.
 const PER_SECOND: u32 = 8;
 const BURST: u32 = 20;
-/// What RFC 3986 lets stand.
+/// Every character except the unreserved ones of RFC 3986.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'.')
     .remove(b'_')
     .remove(b'~');
 
-/// A part of a path or query as it may stand there.
+/// Percent-encodes a path segment or a query component.
 pub fn encode(part: &str) -> String {
     utf8_percent_encode(part, ENCODED).to_string()
 }
 
-/// What requests with one credential have in common. Clones share it all.
+/// The HTTP client, endpoints, redactor and retry budget of one credential. Clones share this state.
 #[derive(Clone, Debug)]
 pub struct Shared {
     pub(super) http: Http,
@@ -42,7 +42,7 @@ pub struct Shared {
     pub(super) clock: ClockOf,
 }
 
-/// A clock that can be shown.
+/// A wrapper that implements `Debug` for a clock.
 #[derive(Clone)]
 pub(super) struct ClockOf(pub(super) Clock);
 
@@ -53,7 +53,7 @@ impl std::fmt::Debug for ClockOf {
 }
 
 impl Shared {
-    /// For one credential in one region.
+    /// Creates the shared state for one credential in one region.
     pub fn new(http: Http, endpoints: Endpoints, clock: Clock) -> Self {
         Self {
             http,
@@ -64,8 +64,8 @@ impl Shared {
         }
     }
 
-    /// A request of a query API: a form there, XML back. Without keys it is not signed. All that are sent may be repeated:
-    /// they read, take away, or carry a token.
+    /// Calls a Query API, which takes a form and returns XML. The request is unsigned if `keys` is `None`. Every action that is
+    /// used here is safe to retry, because it reads, deletes or carries an idempotency token.
     pub(super) async fn query(
         &self,
         keys: Option<&Keys>,
@@ -84,10 +84,10 @@ impl Shared {
         let answer = self
             .send(keys, service, action, Kind::Read, request)
             .await?;
-        xml::read(&answer.body).ok_or_else(|| unreadable("no XML"))
+        xml::read(&answer.body).ok_or_else(|| unreadable("the body is not valid XML"))
     }
 
-    /// Makes, signs and sends a request until it is answered well or not worth another attempt.
+    /// Signs and sends a request, and retries it until it succeeds or the retry policy gives up.
     pub(super) async fn send(
         &self,
         keys: Option<&Keys>,
@@ -103,7 +103,7 @@ impl Shared {
         .await
     }
 
-    /// One attempt: its signature has the time of its own.
+    /// Makes one attempt. Each attempt is signed with the current time.
     async fn once(
         &self,
         keys: Option<&Keys>,
@@ -127,7 +127,7 @@ impl Shared {
     }
 }
 
-/// An account in a region, as one credential sees it. Clones share it.
+/// The AWS client for one credential in one region. Clones share the cached keys and the rate limit.
 #[derive(Clone, Debug)]
 pub struct Aws {
     shared: Shared,
@@ -136,7 +136,7 @@ pub struct Aws {
 }
 
 impl Aws {
-    /// Signs with what the credential gives.
+    /// Creates a client that signs requests with the keys of `credential`.
     pub fn new(shared: Shared, credential: Credential) -> Self {
         Self {
             shared,
@@ -145,13 +145,13 @@ impl Aws {
         }
     }
 
-    /// Its end points.
+    /// Returns the service endpoints of the client's region.
     pub fn endpoints(&self) -> &Endpoints {
         &self.shared.endpoints
     }
 
-    /// A request to EKS; the answer's document, null when it has none. Where temporary keys are refused, new ones tell whether the
-    /// credential is.
+    /// Calls the EKS API and returns the JSON response, or null if it is empty. If AWS rejects temporary keys, retries once with
+    /// fresh keys before it reports a credential error.
     pub async fn eks(&self, call: &Call) -> Result<Value, CloudError> {
         let keys = self.keys().await?;
         match self.signed(call, &keys).await {
@@ -180,7 +180,7 @@ impl Aws {
         call.document(&answer)
     }
 
-    /// A request to EC2.
+    /// Calls the EC2 API.
     pub(super) async fn ec2(
         &self,
         action: &'static str,
@@ -193,7 +193,7 @@ impl Aws {
             .await
     }
 
-    /// The zones of subnets, by the subnets' ids.
+    /// Returns the subnet id and availability zone of each of `subnets`.
     pub async fn zones(&self, subnets: &[String]) -> Result<Vec<(String, String)>, CloudError> {
         let numbered = subnets.iter().enumerate();
         let parameters = numbered.map(|(i, id)| (format!("SubnetId.{}", i + 1), id.clone()));
@@ -207,7 +207,7 @@ impl Aws {
         Ok(zones.collect())
     }
 
-    /// The account's number.
+    /// Returns the id of the AWS account that the credential belongs to.
     pub async fn account(&self) -> Result<String, CloudError> {
         let keys = self.keys().await?;
         let answer = self
@@ -218,10 +218,10 @@ impl Aws {
             .pointer("/GetCallerIdentityResponse/GetCallerIdentityResult/Account")
             .and_then(Value::as_str)
             .map(str::to_owned)
-            .ok_or_else(|| unreadable("no account"))
+            .ok_or_else(|| unreadable("GetCallerIdentity returned no account id"))
     }
 
-    /// A URL by which whoever has it learns who we are: with this header, for so long.
+    /// Returns a presigned STS `GetCallerIdentity` URL. The signature covers `header` and expires after the given duration.
     pub async fn identity_url(
         &self,
         header: (&'static str, &str),
@@ -233,7 +233,7 @@ impl Aws {
         let request = Request::get(url).header(header.0, header.1);
         let request = request
             .body(Bytes::new())
-            .map_err(|_| crate::invalid("displayName", "cannot be a header"))?;
+            .map_err(|_| crate::invalid("displayName", "is not a valid HTTP header value"))?;
         let now = (self.shared.clock.0)();
         let region = self.shared.endpoints.region();
         sign::presigned(request, &keys, Service::Sts, region, now, lasts)

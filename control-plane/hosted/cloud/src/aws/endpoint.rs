@@ -1,26 +1,26 @@
-//! Where AWS' services are.
+//! Resolves the endpoints of AWS services.
 
 use evenkeel_hosted::provider::CloudError;
 use http::Uri;
 
 use crate::{env::Surroundings, invalid};
 
-/// The longest name of a region.
+/// The maximum length of a region name.
 const LONGEST: usize = 32;
 
-/// A service that is asked.
+/// An AWS service that this crate calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Service {
-    /// Clusters and node groups.
+    /// EKS, for clusters and node groups.
     Eks,
-    /// Identities.
+    /// STS, for caller identities and assumed roles.
     Sts,
-    /// Subnets, images and launch templates.
+    /// EC2, for subnets, images and launch templates.
     Ec2,
 }
 
 impl Service {
-    /// As in host names, signatures and permissions.
+    /// Returns the name that is used in host names, signatures and IAM actions.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Eks => "eks",
@@ -29,7 +29,7 @@ impl Service {
         }
     }
 
-    /// The version of a query API; empty where the API is REST.
+    /// Returns the version of the service's Query API, or an empty string for a REST API.
     pub const fn version(self) -> &'static str {
         match self {
             Self::Eks => "",
@@ -47,7 +47,7 @@ impl Service {
     }
 }
 
-/// End points of one region.
+/// The service endpoints of one region.
 #[derive(Clone, Debug)]
 pub struct Endpoints {
     region: String,
@@ -55,12 +55,12 @@ pub struct Endpoints {
 }
 
 impl Endpoints {
-    /// Of a region. Its name becomes part of host names, so that anything but lower-case letters, digits and dashes is
-    /// refused.
+    /// Creates the endpoints of a region. The name goes into host names, so it may contain only lowercase letters, digits and
+    /// dashes.
     pub fn new(region: &str, surroundings: &Surroundings) -> Result<Self, CloudError> {
         let good = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
         if region.is_empty() || region.len() > LONGEST || !region.chars().all(good) {
-            return Err(invalid("region", "is no name of a region of AWS"));
+            return Err(invalid("region", "is not a valid AWS region name"));
         }
         Ok(Self {
             region: region.to_owned(),
@@ -68,12 +68,12 @@ impl Endpoints {
         })
     }
 
-    /// The region's name.
+    /// Returns the region name.
     pub fn region(&self) -> &str {
         &self.region
     }
 
-    /// `aws`, `aws-cn`, `aws-us-gov`: the second part of an ARN.
+    /// Returns the partition, which is the second part of an ARN: `aws`, `aws-cn` or `aws-us-gov`.
     pub fn partition(&self) -> &'static str {
         match self.region.split('-').next() {
             Some("cn") => "aws-cn",
@@ -82,7 +82,7 @@ impl Endpoints {
         }
     }
 
-    /// A service's URL without a slash at its end: `AWS_ENDPOINT_URL_EKS` and the like, `AWS_ENDPOINT_URL`, or AWS' own.
+    /// Returns a service's URL without a trailing slash: `AWS_ENDPOINT_URL_<SERVICE>`, else `AWS_ENDPOINT_URL`, else the default.
     pub fn url(&self, service: Service) -> Result<String, CloudError> {
         if !self
             .surroundings
@@ -97,7 +97,7 @@ impl Endpoints {
                 return parsed
                     .filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")))
                     .map(|_| url.to_owned())
-                    .ok_or_else(|| invalid(variable, "is no URL like https://host"));
+                    .ok_or_else(|| invalid(variable, "must be a URL such as https://host"));
             }
         }
         let suffix = if self.partition() == "aws-cn" {
@@ -164,19 +164,19 @@ mod tests {
                 "eu-west-1",
                 Service::Eks,
                 &[("AWS_ENDPOINT_URL", "file:///etc/passwd")],
-                "AWS_ENDPOINT_URL: is no URL like https://host",
+                "AWS_ENDPOINT_URL: must be a URL such as https://host",
             ),
             (
                 "evil.example/",
                 Service::Eks,
                 &[],
-                "region: is no name of a region of AWS",
+                "region: is not a valid AWS region name",
             ),
             (
                 "",
                 Service::Eks,
                 &[],
-                "region: is no name of a region of AWS",
+                "region: is not a valid AWS region name",
             ),
         ];
         for (region, service, variables, want) in table {

@@ -1,4 +1,4 @@
-//! AWS' refusals, told apart by their codes.
+//! Classifies AWS error responses by their error codes.
 
 use evenkeel_hosted::provider::{Class, CloudError};
 use serde_json::Value;
@@ -6,8 +6,8 @@ use serde_json::Value;
 use super::xml;
 use crate::transport::{Answer, Kind, Redactor};
 
-/// The error of an answer that is none of the good ones. `action` (`eks:DescribeCluster`) is the permission that a
-/// refusal names when the cloud does not.
+/// Converts an error response to a [`CloudError`]. `action` (such as `eks:DescribeCluster`) is reported as the missing
+/// permission if AWS denies access without naming one.
 pub(super) fn error(answer: &Answer, kind: Kind, action: &str, redactor: &Redactor) -> CloudError {
     let document = serde_json::from_slice::<Value>(&answer.body)
         .ok()
@@ -34,8 +34,8 @@ pub(super) fn error(answer: &Answer, kind: Kind, action: &str, redactor: &Redact
     }
 }
 
-/// The code: in a header, or where REST, query and EC2 answers have it. What follows a `:` or stands before a `#` is not
-/// part of it.
+/// Extracts the error code from the header, or from the body of a REST, Query or EC2 response. Strips any suffix after `:` and
+/// any prefix before `#`.
 fn code(answer: &Answer, document: &Value) -> Option<String> {
     let header = Some(answer.header("x-amzn-errortype")).filter(|code| !code.is_empty());
     let inside = [
@@ -131,7 +131,7 @@ fn by_status(status: u16, kind: Kind, action: &str) -> Class {
     }
 }
 
-/// A cloud that broke down over a request may have carried it out.
+/// Classifies an internal server error. The server may have applied a write before it failed.
 const fn lost(kind: Kind) -> Class {
     match kind {
         Kind::Read => Class::Unavailable,
@@ -139,8 +139,8 @@ const fn lost(kind: Kind) -> Class {
     }
 }
 
-/// The permission that the words of a refusal name: it may be another one than that of the request (`iam:PassRole`).
-/// That it is a refusal is known from the code.
+/// Extracts the missing permission from an access-denied message. It may differ from the request's own (`iam:PassRole`).
+/// The message is used only for this; the error is classified by its code.
 fn permission(message: &str) -> Option<&str> {
     let (_, rest) = message.split_once("to perform: ")?;
     let end = rest.find(|c: char| !(c.is_ascii_alphanumeric() || c == ':' || c == '-'));

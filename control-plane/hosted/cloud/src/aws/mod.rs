@@ -1,4 +1,4 @@
-//! What AWS' services have in common: end points, signatures, errors, credentials.
+//! Code shared by all AWS services: endpoints, request signing, errors and credentials.
 
 mod client;
 pub mod credential;

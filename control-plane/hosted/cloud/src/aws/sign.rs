@@ -1,4 +1,4 @@
-//! Signatures (version 4).
+//! AWS Signature Version 4.
 
 use std::{
     borrow::Cow,
@@ -18,20 +18,20 @@ use jiff::Timestamp;
 use super::Service;
 use crate::{transport::Secret, unusable};
 
-/// What a request is signed with.
+/// The AWS access keys that sign a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Keys {
-    /// `AKIA…`
+    /// The access key id (`AKIA…`).
     pub id: String,
     /// The secret access key.
     pub secret: Secret,
     /// The session token of temporary keys.
     pub token: Option<Secret>,
-    /// When they end; `None`: never.
+    /// The expiry time, or `None` if the keys do not expire.
     pub expires: Option<Timestamp>,
 }
 
-/// Adds the headers of a signature.
+/// Signs a request by adding the signature headers.
 pub(super) fn signed(
     mut request: Request<Bytes>,
     keys: &Keys,
@@ -47,7 +47,7 @@ pub(super) fn signed(
     Ok(request)
 }
 
-/// A URL with the signature in its query, good for so long.
+/// Returns a presigned URL that expires after the given duration.
 pub(super) fn presigned(
     mut request: Request<Bytes>,
     keys: &Keys,
@@ -81,7 +81,12 @@ fn instructions(
         "evenkeel",
     )
     .into();
-    let refused = |_| unusable("signature", "the request cannot be signed with this key");
+    let refused = |_| {
+        unusable(
+            "signature",
+            "failed to sign the request with this access key",
+        )
+    };
     let params = v4::SigningParams::builder()
         .identity(&identity)
         .region(region)
@@ -89,7 +94,12 @@ fn instructions(
         .time(SystemTime::from(now))
         .settings(settings)
         .build()
-        .map_err(|_| unusable("signature", "the request cannot be signed with this key"))?
+        .map_err(|_| {
+            unusable(
+                "signature",
+                "failed to sign the request with this access key",
+            )
+        })?
         .into();
     let headers = request.headers().iter().filter_map(|(name, value)| {
         let value = value.to_str().ok()?;

@@ -1,4 +1,4 @@
-//! Launch templates of EC2.
+//! The EC2 launch template API.
 
 use evenkeel_hosted::provider::CloudError;
 use serde_json::{Map, Value};
@@ -6,21 +6,21 @@ use serde_json::{Map, Value};
 use super::{Aws, xml};
 use crate::unreadable;
 
-/// Versions on a page, and in one deletion: EC2 allows no more.
+/// The most versions that EC2 allows in one page or one delete request.
 const PAGE: usize = 200;
-/// Pages at most.
+/// The maximum number of pages that are read.
 const PAGES: usize = 50;
 
-/// A version of a launch template. Versions never change, and their numbers are not given again.
+/// A version of a launch template. Versions are immutable, and EC2 never reuses their numbers.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Version {
-    /// `7`
+    /// The version number as a string, such as `7`.
     pub number: String,
-    /// What whoever made it wrote down.
+    /// The description that its creator supplied.
     pub description: String,
-    /// It is the template's default, which cannot be deleted.
+    /// Whether this is the template's default version, which cannot be deleted.
     pub is_default: bool,
-    /// What instances are launched with: members as EC2 names them in its answers, lists as lists, and all else as texts.
+    /// The launch template data, with the field names of EC2 responses. Lists are JSON arrays, and all scalars are strings.
     pub data: Value,
 }
 
@@ -37,7 +37,7 @@ impl Version {
 }
 
 impl Aws {
-    /// All versions of a template.
+    /// Lists all versions of a launch template.
     pub async fn template_versions(&self, id: &str) -> Result<Vec<Version>, CloudError> {
         let mut versions = Vec::new();
         let mut next = None::<String>;
@@ -57,10 +57,12 @@ impl Aws {
                 return Ok(versions);
             }
         }
-        Err(unreadable("the list of versions does not end"))
+        Err(unreadable(
+            "the list of launch template versions has too many pages",
+        ))
     }
 
-    /// Makes a template with its first version.
+    /// Creates a launch template with its first version.
     pub async fn create_template(
         &self,
         name: &str,
@@ -80,8 +82,8 @@ impl Aws {
         Ok(())
     }
 
-    /// Makes another version of a template, which is given by its id or its name: the template's id and the version's
-    /// number.
+    /// Creates a version of the launch template that has the id or name `template`. Returns the template's id and the new
+    /// version number.
     pub async fn create_template_version(
         &self,
         template: &str,
@@ -104,10 +106,10 @@ impl Aws {
         let made = answer.pointer("/CreateLaunchTemplateVersionResponse/launchTemplateVersion");
         let text = |field: &str| Some(made?[field].as_str()?.to_owned());
         let made = text("launchTemplateId").zip(text("versionNumber"));
-        made.ok_or_else(|| unreadable("no version of a launch template"))
+        made.ok_or_else(|| unreadable("the new launch template version is missing"))
     }
 
-    /// Deletes versions of a template.
+    /// Deletes versions of a launch template.
     pub async fn delete_template_versions(
         &self,
         id: &str,
@@ -125,14 +127,14 @@ impl Aws {
         Ok(())
     }
 
-    /// Deletes a template with all its versions.
+    /// Deletes a launch template with all its versions.
     pub async fn delete_template(&self, name: &str) -> Result<(), CloudError> {
         let parameters = [pair("LaunchTemplateName", name)];
         self.ec2("DeleteLaunchTemplate", &parameters).await?;
         Ok(())
     }
 
-    /// What an image calls its root disk.
+    /// Returns the root device name of an AMI.
     pub async fn root_device(&self, image: &str) -> Result<String, CloudError> {
         let answer = self
             .ec2("DescribeImages", &[pair("ImageId.1", image)])
@@ -142,7 +144,7 @@ impl Aws {
             .first()
             .and_then(|item| item["rootDeviceName"].as_str());
         name.map(str::to_owned)
-            .ok_or_else(|| unreadable("no image with a root disk"))
+            .ok_or_else(|| unreadable("the image or its root device name is missing"))
     }
 }
 
@@ -150,7 +152,7 @@ fn pair(name: &str, value: &str) -> (String, String) {
     (name.to_owned(), value.to_owned())
 }
 
-/// EC2's lists are elements full of `item`s: they become lists.
+/// Converts EC2's XML lists, which are elements with `item` children, to JSON arrays.
 fn plain(value: &Value) -> Value {
     match value {
         Value::Object(members) if members.len() == 1 && members.contains_key("item") => {
@@ -169,14 +171,14 @@ fn plain(value: &Value) -> Value {
     }
 }
 
-/// A template's data as a request has it. Answers name members alike but for the first letter and the `Set` at the end of
-/// lists, with few exceptions; a name that EC2 does not know makes it refuse the request, so that nothing is lost silently.
+/// Encodes launch template data as request parameters. With few exceptions, a request name is the response name capitalized
+/// and without the `Set` suffix of lists. EC2 rejects a request with an unknown name, so no setting is lost silently.
 fn form(at: &str, value: &Value, parameters: &mut Vec<(String, String)>) {
     match value {
         Value::Object(members) => {
             for (name, value) in members {
                 let name = match (name.as_str(), value) {
-                    // EC2 tells these and does not take them.
+                    // These fields are read-only.
                     ("state" | "operator" | "isPrimaryIpv6", _) => continue,
                     ("licenseSet", _) => "LicenseSpecification".into(),
                     ("groupSet", _) => {
@@ -196,7 +198,7 @@ fn form(at: &str, value: &Value, parameters: &mut Vec<(String, String)>) {
                 form(&format!("{at}.{}", i + 1), item, parameters);
             }
         }
-        // Only of this member nothing is something.
+        // `NoDevice` is the only field for which an empty value has a meaning.
         Value::String(text) if !text.is_empty() || at.ends_with(".NoDevice") => {
             parameters.push(pair(at, text));
         }
@@ -216,7 +218,7 @@ mod tests {
 
     use super::*;
 
-    /// Every kind of member that a node group's template may have, as EC2 tells it.
+    /// An EC2 response with every kind of field that a node group's launch template can have.
     const TOLD: &str = "<item><launchTemplateId>lt-1</launchTemplateId><versionNumber>3</versionNumber>\
         <versionDescription>mine</versionDescription><defaultVersion>false</defaultVersion><launchTemplateData>\
         <imageId>ami-1</imageId><ebsOptimized>true</ebsOptimized><blockDeviceMappingSet>\

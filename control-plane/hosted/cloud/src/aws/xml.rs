@@ -1,13 +1,13 @@
-//! XML of the query APIs, as far as they use it: elements and text.
+//! Parses the subset of XML that the AWS Query APIs use: elements and text.
 
 use quick_xml::{Reader, events::Event};
 use serde_json::{Map, Value};
 
-/// Elements in elements, at most.
+/// The maximum nesting depth of elements.
 const DEEPEST: usize = 32;
 
-/// An element becomes an object of its children, or its text when it has none; children of one name become a list.
-/// Attributes mean nothing here. `None`: it is no XML, or deeper than any answer.
+/// Parses XML into JSON. An element becomes an object of its children, or its text if it has none. Children with the same name
+/// become an array, and attributes are ignored. Returns `None` if the input is not XML or is nested too deeply.
 pub(super) fn read(bytes: &[u8]) -> Option<Value> {
     let text = std::str::from_utf8(bytes).ok()?;
     let mut reader = Reader::from_str(text);
@@ -81,7 +81,7 @@ impl Element {
     }
 }
 
-/// A member that is a list, one thing, or not there, as a list.
+/// Returns a value as a list, whether it is an array, a single element, empty or missing.
 pub(super) fn list(value: Option<&Value>) -> Vec<&Value> {
     match value {
         Some(Value::Array(list)) => list.iter().collect(),

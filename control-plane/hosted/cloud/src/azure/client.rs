@@ -1,4 +1,4 @@
-//! Requests to Azure's Resource Manager: with a token and a precondition, sent, tried again, and what was answered.
+//! The Azure Resource Manager client: adds a token and a precondition to each request, and sends it with retries.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,37 +14,37 @@ use crate::{
     unmade,
 };
 
-/// How long a request may take with all its attempts.
+/// The timeout of one request, including all retries.
 const DEADLINE: Duration = Duration::from_mins(1);
-/// Requests of one account in a second, and at once.
+/// The rate limit for one account: requests per second, and burst size.
 const PER_SECOND: u32 = 8;
 const BURST: u32 = 20;
 
-/// What must hold for a request to be carried out.
+/// The HTTP precondition of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
-    /// Nothing.
+    /// The request is unconditional.
     None,
-    /// The thing has this etag.
+    /// The resource must have this etag (`If-Match`).
     Match(String),
-    /// There is no such thing.
+    /// The resource must not exist (`If-None-Match: *`).
     Absent,
 }
 
-/// An answer.
+/// A successful response from Azure Resource Manager.
 #[derive(Clone, Debug)]
 pub struct Reply {
-    /// The status.
+    /// The HTTP status code.
     pub status: StatusCode,
-    /// The document; null when there is none.
+    /// The JSON body, or null if the body is empty.
     pub document: Value,
-    /// Path and query under which the operation that was started is followed. They are used as they are.
+    /// The path and query of the `Azure-AsyncOperation` header, which are polled verbatim to track the operation.
     pub operation: Option<String>,
-    /// Not before this, when the cloud said so.
+    /// The delay before the next poll, from the `Retry-After` header.
     pub after: Option<Duration>,
 }
 
-/// Azure's Resource Manager, as one credential sees it. Clones share it.
+/// The Azure Resource Manager client for one credential. Clones share the cached tokens and the rate limit.
 #[derive(Clone, Debug)]
 pub struct Azure {
     http: Http,
@@ -56,7 +56,7 @@ pub struct Azure {
 }
 
 impl Azure {
-    /// For one credential in one of Azure's clouds.
+    /// Creates a client for one credential in one Azure environment.
     pub fn new(http: Http, place: Place, identity: Identity, clock: Clock) -> Self {
         Self {
             http,
@@ -68,17 +68,17 @@ impl Azure {
         }
     }
 
-    /// The subscription.
+    /// Returns the subscription id.
     pub fn subscription(&self) -> &str {
         self.credential.subscription()
     }
 
-    /// The application and its secret, for clusters that act as it; `None`: the credential is no such thing.
+    /// Returns the client id and secret, for use as a cluster's service principal. Returns `None` if there is no client secret.
     pub fn application(&self) -> Option<(&str, &Secret)> {
         self.credential.application()
     }
 
-    /// A token for something else than the Resource Manager.
+    /// Returns an access token for `audience`, which need not be Resource Manager.
     pub async fn token(&self, audience: &str) -> Result<String, CloudError> {
         let way = Way {
             http: &self.http,
@@ -89,17 +89,17 @@ impl Azure {
         self.credential.token(&way, audience).await
     }
 
-    /// A text of the cloud's, as it may be shown.
+    /// Redacts known secrets from a text that Azure returned, so that it is safe to display.
     pub fn clean(&self, text: &str) -> String {
         self.redactor.clean(text)
     }
 
-    /// From now on this is in no error.
+    /// Registers a secret to be redacted from all later errors.
     pub fn learn(&self, secret: &str) {
         self.redactor.learn(secret);
     }
 
-    /// A request, and what it was answered. Where a token is refused that was kept, a new one tells whether the credential is.
+    /// Sends a request. If Azure rejects a cached token, retries once with a fresh one before it reports a credential error.
     pub async fn send(&self, call: &Call, condition: &Condition) -> Result<Reply, CloudError> {
         let is_kept = self.credential.has_token(&self.place.audience);
         match self.asked(call, condition).await {
@@ -116,7 +116,7 @@ impl Azure {
         self.pace.wait().await;
         let body = call.body.as_ref().map(Value::to_string).unwrap_or_default();
         let mut value = header::HeaderValue::from_str(&format!("Bearer {token}"))
-            .map_err(|_| crate::unusable("the token", "is none of HTTP"))?;
+            .map_err(|_| crate::unusable("access token", "is not a valid HTTP header value"))?;
         value.set_sensitive(true);
         let mut request = Request::builder()
             .method(call.method.clone())

@@ -1,4 +1,4 @@
-//! Who asks Azure: a client secret, workload identity, or the managed identity of the machine.
+//! Azure credentials: a client secret, workload identity, or the managed identity of the VM.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -18,64 +18,64 @@ use crate::{
     unreadable, unusable,
 };
 
-/// The metadata service of machines.
+/// The Azure instance metadata service.
 const IMDS: &str = "http://169.254.169.254";
-/// The largest token in a file, in bytes.
+/// The maximum size of a federated token, in bytes.
 const LARGEST: usize = 64 << 10;
-/// The longest id of a subscription, tenant or client.
+/// The maximum length of a subscription, tenant or client id.
 const LONGEST: usize = 64;
 
-/// A form of credential.
+/// A source of Azure credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// An application with its secret.
+    /// A service principal with a client secret.
     Client {
-        /// The directory that it is in; `None`: it is asked for.
+        /// The tenant id. If it is `None`, the tenant is discovered from the subscription.
         tenant: Option<String>,
-        /// The application's id.
+        /// The application (client) id.
         client: String,
-        /// Its secret.
+        /// The client secret.
         secret: Secret,
     },
-    /// A token in a file, which is read each time, for an application (workload identity).
+    /// An application that authenticates with a federated token (workload identity).
     Federated {
-        /// The directory.
+        /// The tenant id.
         tenant: String,
-        /// The application's id.
+        /// The application (client) id.
         client: String,
-        /// The file.
+        /// The token file, which is read again for each refresh.
         file: PathBuf,
     },
-    /// The managed identity of the machine or pod.
+    /// The managed identity of the VM or pod.
     Machine {
-        /// Which one, where there are several.
+        /// The client id that selects one of several managed identities.
         client: Option<String>,
-        /// `http://169.254.169.254`
+        /// The URL of the metadata service, by default `http://169.254.169.254`.
         url: String,
     },
 }
 
-/// A credential, the subscription that it is for, and the cloud that it names.
+/// A credential source with its subscription and Azure environment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The subscription.
+    /// The subscription id.
     pub subscription: String,
-    /// The name of the cloud; empty: none is named.
+    /// The name of the Azure environment, such as `AzurePublicCloud`. It is empty if the credential names none.
     pub environment: String,
-    /// The form.
+    /// The source of the credential.
     pub source: Source,
 }
 
 impl Identity {
-    /// From a Secret's data, in Rancher's names or those of Azure's variables; without one, from the surroundings.
+    /// Reads the identity from a Secret with Rancher's keys or the Azure variable names, or else from ambient credentials.
     ///
     /// | key | meaning |
     /// |---|---|
-    /// | `azurecredentialConfig-subscriptionId`, `AZURE_SUBSCRIPTION_ID` | the subscription |
-    /// | `azurecredentialConfig-tenantId`, `AZURE_TENANT_ID` | the directory; it may be left out beside a secret |
-    /// | `azurecredentialConfig-clientId`, `AZURE_CLIENT_ID` | the application |
-    /// | `azurecredentialConfig-clientSecret`, `AZURE_CLIENT_SECRET` | its secret |
-    /// | `azurecredentialConfig-environment`, `AZURE_ENVIRONMENT` | the cloud, `AzurePublicCloud` and the like |
+    /// | `azurecredentialConfig-subscriptionId`, `AZURE_SUBSCRIPTION_ID` | the subscription id |
+    /// | `azurecredentialConfig-tenantId`, `AZURE_TENANT_ID` | the tenant id; optional with a client secret |
+    /// | `azurecredentialConfig-clientId`, `AZURE_CLIENT_ID` | the application (client) id |
+    /// | `azurecredentialConfig-clientSecret`, `AZURE_CLIENT_SECRET` | the client secret |
+    /// | `azurecredentialConfig-environment`, `AZURE_ENVIRONMENT` | the Azure environment, such as `AzurePublicCloud` |
     pub fn new(
         secret: Option<&BTreeMap<String, Vec<u8>>>,
         surroundings: &Surroundings,
@@ -150,7 +150,7 @@ impl Identity {
         .checked()
     }
 
-    /// Ids become parts of paths.
+    /// Validates the ids, because they go into URLs.
     fn checked(self) -> Result<Self, CloudError> {
         let (tenant, client) = match &self.source {
             Source::Client { tenant, client, .. } => (tenant.as_ref(), Some(client)),
@@ -164,14 +164,14 @@ impl Identity {
         ];
         for (name, id) in ids {
             if id.is_some_and(|id| !is_id(id)) {
-                return Err(unusable(name, "is no id of Azure's"));
+                return Err(unusable(name, "is not a valid Azure id"));
             }
         }
         Ok(self)
     }
 }
 
-/// A GUID, or a directory's domain.
+/// Returns whether `id` has the form of a GUID or of a tenant's domain name.
 fn is_id(id: &str) -> bool {
     let good = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
     id.len() <= LONGEST
@@ -179,7 +179,7 @@ fn is_id(id: &str) -> bool {
         && id.chars().all(good)
 }
 
-/// A source with the tokens that it gave last, by what they are for.
+/// An identity and its cached access tokens, keyed by audience.
 pub struct Credential {
     identity: Identity,
     clock: Clock,
@@ -195,7 +195,7 @@ impl std::fmt::Debug for Credential {
     }
 }
 
-/// What asking for a token needs beside the credential.
+/// The parts of the client that a token request needs.
 pub(super) struct Way<'a> {
     pub http: &'a Http,
     pub budget: &'a Budget,
@@ -204,7 +204,7 @@ pub(super) struct Way<'a> {
 }
 
 impl Credential {
-    /// Nothing is fetched before the first request.
+    /// Creates a credential. Tokens are not fetched until the first request.
     pub fn new(identity: Identity, clock: Clock) -> Self {
         Self {
             identity,
@@ -214,12 +214,12 @@ impl Credential {
         }
     }
 
-    /// The subscription that it is for.
+    /// Returns the subscription id.
     pub fn subscription(&self) -> &str {
         &self.identity.subscription
     }
 
-    /// The application and its secret, for clusters that act as it; `None`: it is no such credential.
+    /// Returns the client id and secret, for use as a cluster's service principal. Returns `None` if there is no client secret.
     pub fn application(&self) -> Option<(&str, &Secret)> {
         match &self.identity.source {
             Source::Client { client, secret, .. } => Some((client, secret)),
@@ -227,7 +227,7 @@ impl Credential {
         }
     }
 
-    /// Whether a token is kept for an audience.
+    /// Returns whether a valid token for `audience` is cached.
     pub(super) fn has_token(&self, audience: &str) -> bool {
         let now = (self.clock)();
         let tokens = self.tokens.lock();
@@ -236,12 +236,12 @@ impl Credential {
             .is_some_and(|token| token.good(now).is_some())
     }
 
-    /// Tokens may have been taken back: the next ones are new.
+    /// Drops all cached tokens, because they may have been revoked.
     pub(super) fn forget_tokens(&self) {
         self.tokens.lock().clear();
     }
 
-    /// A token for an audience that is good now. Two that ask at once may both fetch one.
+    /// Returns a valid token for `audience`, from the cache if possible. Concurrent callers may each fetch one.
     pub(super) async fn token(&self, way: &Way<'_>, audience: &str) -> Result<String, CloudError> {
         let now = (self.clock)();
         let last = self.tokens.lock().get(audience).cloned();
@@ -272,7 +272,7 @@ impl Credential {
                 let assertion = assertion.map_err(|error| unread(&error.to_string()))?;
                 let assertion = assertion.trim();
                 if assertion.is_empty() || assertion.len() > LARGEST {
-                    return Err(unread("holds no token"));
+                    return Err(unread("the file is empty or too large to be a token"));
                 }
                 way.redactor.learn(assertion);
                 let kind = encode("urn:ietf:params:oauth:client-assertion-type:jwt-bearer");
@@ -294,7 +294,8 @@ impl Credential {
                     .body(Bytes::new())
             }
         };
-        let request = request.map_err(|_| unusable("the token", "cannot be asked for"))?;
+        let request =
+            request.map_err(|_| unusable("access token", "failed to build the token request"))?;
         let token = oauth::ask(way.http, way.budget, way.redactor, &request, now).await?;
         self.tokens
             .lock()
@@ -302,7 +303,7 @@ impl Credential {
         Ok(token.into_text())
     }
 
-    /// The directory of the subscription, which the Resource Manager tells whoever asks without a token.
+    /// Discovers the subscription's tenant from the challenge that Resource Manager returns to an unauthenticated request.
     async fn directory(&self, way: &Way<'_>) -> Result<String, CloudError> {
         if let Some(known) = self.tenant.lock().clone() {
             return Ok(known);
@@ -313,19 +314,22 @@ impl Credential {
             way.place.manager
         );
         let request = Request::get(url).body(Bytes::new());
-        let request = request.map_err(|_| unreadable("no directory in it"))?;
+        let request = request.map_err(|_| unreadable("failed to discover the tenant id"))?;
         let answer = way.http.send(request).await;
         let answer = answer.map_err(|failure| failure.told(Kind::Read))?;
         let said = of_challenge(answer.header("www-authenticate"));
-        let tenant = said
-            .map(str::to_owned)
-            .ok_or_else(|| unusable("AZURE_TENANT_ID", "is missing, and Azure does not tell it"))?;
+        let tenant = said.map(str::to_owned).ok_or_else(|| {
+            unusable(
+                "AZURE_TENANT_ID",
+                "is missing and could not be discovered from the subscription",
+            )
+        })?;
         *self.tenant.lock() = Some(tenant.clone());
         Ok(tenant)
     }
 }
 
-/// The directory in a challenge; only its id is taken, never the URL that it stands in.
+/// Extracts the tenant id from a `WWW-Authenticate` challenge. The rest of the URL in the challenge is never used.
 fn of_challenge(challenge: &str) -> Option<&str> {
     let (_, rest) = challenge.split_once("authorization_uri=\"")?;
     let (url, _) = rest.split_once('"')?;
@@ -377,10 +381,10 @@ mod tests {
                 "AZURE_CLIENT_SECRET: is missing",
             ),
             (
-                "a path for an id",
+                "path traversal in an id",
                 Some(rancher.replace("=s", "=../s")),
                 "",
-                "AZURE_SUBSCRIPTION_ID: is no id of Azure's",
+                "AZURE_SUBSCRIPTION_ID: is not a valid Azure id",
             ),
             (
                 "workload identity",
@@ -395,7 +399,7 @@ mod tests {
                 "machine s None",
             ),
             (
-                "which subscription",
+                "no subscription",
                 None,
                 "",
                 "AZURE_SUBSCRIPTION_ID: is missing",

@@ -1,21 +1,21 @@
-//! Which of Azure's clouds: where its Resource Manager is, and who gives tokens for it.
+//! Selects the Azure environment (public, China or US Government): its Resource Manager endpoint and its token authority.
 //!
-//! A config names both by URL, and whoever writes it need not be the one whose secret is sent there: URLs that are not of
-//! one of the known clouds are taken from this process' own surroundings only.
+//! A config can name both by URL, but its author may not own the secret that is sent there. URLs outside the known
+//! environments are therefore accepted only from this process's environment variables.
 
 use evenkeel_hosted::provider::CloudError;
 use serde_json::Value;
 
 use crate::{env::Surroundings, invalid, unusable};
 
-/// Moves the Resource Manager elsewhere.
+/// The variable that overrides the Resource Manager endpoint.
 const MANAGER: &str = "AZURE_RESOURCE_MANAGER_ENDPOINT";
-/// What tokens for it are for, when that is not one of the known clouds.
+/// The variable that overrides the token audience, for a Resource Manager outside the known environments.
 const AUDIENCE: &str = "AZURE_RESOURCE_MANAGER_AUDIENCE";
-/// The authority of the surroundings; the webhook of workload identity sets it.
+/// The variable that names the token authority. The workload identity webhook sets it.
 const AUTHORITY: &str = "AZURE_AUTHORITY_HOST";
 
-/// Azure's clouds: their names, their Resource Manager, their authority.
+/// The known Azure environments: their names, Resource Manager endpoint and token authority.
 static CLOUDS: [(&[&str], &str, &str); 3] = [
     (
         &["AzurePublicCloud", "AzureCloud"],
@@ -34,20 +34,20 @@ static CLOUDS: [(&[&str], &str, &str); 3] = [
     ),
 ];
 
-/// A cloud's URLs, without a slash at the end.
+/// The URLs of an Azure environment, without trailing slashes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
-    /// The Resource Manager.
+    /// The Resource Manager endpoint.
     pub manager: String,
-    /// Who gives tokens.
+    /// The authority that issues tokens.
     pub authority: String,
-    /// What they are for.
+    /// The audience of tokens for Resource Manager.
     pub audience: String,
 }
 
 impl Place {
-    /// From a config (`baseUrl`, `authBaseUrl`), the name of a cloud from the credential (empty: none), and the
-    /// surroundings.
+    /// Resolves the URLs from the config (`baseUrl`, `authBaseUrl`), the credential's environment name (empty if it has none)
+    /// and the environment variables.
     pub fn new(
         config: &Value,
         environment: &str,
@@ -57,14 +57,14 @@ impl Place {
             let url = surroundings.get(name).map(trimmed);
             match url {
                 Some(url) if is_base(&url) => Ok(Some(url)),
-                Some(_) => Err(invalid(name, "is no URL like https://host")),
+                Some(_) => Err(invalid(name, "must be a URL such as https://host")),
                 None => Ok(None),
             }
         };
         let (manager, authority) = (given(MANAGER)?, given(AUTHORITY)?);
         let wanted = |field: &str, own: Option<&String>| {
             let url = trimmed(config[field].as_str().unwrap_or_default());
-            // What the surroundings say holds anyway.
+            // A URL that equals the environment variable's override applies anyway, so it needs no check.
             if Some(&url) == own {
                 String::new()
             } else {
@@ -83,7 +83,10 @@ impl Place {
         });
         let named = named.collect::<Vec<_>>();
         if named.is_empty() {
-            return Err(unusable("environment", "is none of Azure's clouds"));
+            return Err(unusable(
+                "environment",
+                "must be AzurePublicCloud, AzureChinaCloud or AzureUSGovernmentCloud",
+            ));
         }
         let based = named
             .iter()
@@ -92,7 +95,7 @@ impl Place {
         if based.is_empty() {
             return Err(invalid(
                 "baseUrl",
-                "is not the one of the credential's cloud",
+                "is not the Resource Manager endpoint of the credential's Azure environment",
             ));
         }
         let mut fitting = based
@@ -105,10 +108,10 @@ impl Place {
         let Some((_, url, login)) = ambient.or_else(|| fitting.next().map(|cloud| **cloud)) else {
             return Err(invalid(
                 "authBaseUrl",
-                "is not the one of the cluster's cloud",
+                "is not the token authority of the cluster's Azure environment",
             ));
         };
-        // A known authority is the one of the surroundings' own cloud and no word about the others.
+        // A known authority only identifies the environment that this process runs in. It does not override the others.
         let elsewhere =
             authority.filter(|authority| CLOUDS.iter().all(|(.., known)| known != authority));
         let audience = surroundings.get(AUDIENCE).map(trimmed);
@@ -119,7 +122,7 @@ impl Place {
         })
     }
 
-    /// The path and query of a URL of this Resource Manager; `None`: it is somewhere else.
+    /// Returns the path and query of `url`, or `None` if the URL does not belong to this Resource Manager endpoint.
     pub fn path<'a>(&self, url: &'a str) -> Option<&'a str> {
         let head = url.get(..self.manager.len())?;
         let rest = &url[self.manager.len()..];
@@ -154,7 +157,7 @@ mod tests {
         ];
         let table = [
             (
-                "nothing said",
+                "defaults",
                 json!({}),
                 "",
                 vec![],
@@ -175,21 +178,21 @@ mod tests {
                 Ok((CLOUDS[2].1, CLOUDS[2].2, CLOUDS[2].1)),
             ),
             (
-                "somebody's own manager",
+                "unknown Resource Manager endpoint",
                 json!({"baseUrl": "https://evil.example"}),
                 "",
                 vec![],
                 Err("baseUrl: "),
             ),
             (
-                "somebody's own authority",
+                "unknown authority",
                 json!({"authBaseUrl": "https://evil.example"}),
                 "",
                 vec![],
                 Err("authBaseUrl: "),
             ),
             (
-                "a cloud's authority for another",
+                "authority of another environment",
                 json!({"baseUrl": public, "authBaseUrl": CLOUDS[1].2}),
                 "",
                 vec![],
@@ -204,21 +207,21 @@ mod tests {
             ),
             ("no cloud", json!({}), "Sky", vec![], Err("environment: ")),
             (
-                "the surroundings move it",
+                "overridden by variables",
                 json!({"baseUrl": "http://127.0.0.1:1/"}),
                 "",
                 own.to_vec(),
                 Ok((own[0].1, "http://127.0.0.1:2", public)),
             ),
             (
-                "the webhook's authority is no word about other clouds",
+                "the webhook's authority does not override a named environment",
                 json!({}),
                 "AzureChinaCloud",
                 vec![(AUTHORITY, "https://login.microsoftonline.com/")],
                 Ok((CLOUDS[1].1, CLOUDS[1].2, CLOUDS[1].1)),
             ),
             (
-                "and tells the own one",
+                "the webhook's authority selects the default environment",
                 json!({}),
                 "",
                 vec![(AUTHORITY, "https://login.microsoftonline.us/")],

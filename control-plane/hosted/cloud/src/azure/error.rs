@@ -1,4 +1,4 @@
-//! Azure's refusals, told apart by their codes.
+//! Classifies Azure error responses by their error codes.
 
 use evenkeel_hosted::provider::{Class, CloudError};
 use serde_json::Value;
@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::Condition;
 use crate::transport::{Answer, Kind, Redactor};
 
-/// The error of an answer that is none of the good ones. `permission` is what the request needs.
+/// Converts an error response to a [`CloudError`]. `permission` is the Azure permission that the request needs.
 pub(super) fn error(
     answer: &Answer,
     kind: Kind,
@@ -15,7 +15,7 @@ pub(super) fn error(
     redactor: &Redactor,
 ) -> CloudError {
     let document = serde_json::from_slice::<Value>(&answer.body).unwrap_or_default();
-    // The Resource Manager wraps its errors; the service behind it does not.
+    // Resource Manager wraps its errors in an `error` object, but the resource provider behind it does not.
     let error = match &document["error"] {
         Value::Object(_) => &document["error"],
         _ => &document,
@@ -31,11 +31,11 @@ pub(super) fn error(
         | "TooManyRequestsReceived"
         | "SubscriptionRequestsThrottled"
         | "ResourceCollectionRequestsThrottled" => Class::Throttled,
-        // An upgrade that skips a minor has the code of a cluster that is busy.
+        // An upgrade that skips a minor version fails with the same code as a busy cluster, but with status 400.
         "OperationNotAllowed" if status == 400 => Class::Invalid,
-        // A condition of ours; the same code with a conflict is one of Azure's own.
+        // With status 412 this request's precondition failed. With status 409 the mismatch is internal to Azure.
         "EtagMismatch" if status == 412 => failed(condition),
-        // Another operation runs, or changed the cluster while this one was taken.
+        // Another operation is running, or changed the cluster while Azure was accepting this one.
         "OperationNotAllowed"
         | "EtagMismatch"
         | "OriginalEtagNotExpect"
@@ -79,7 +79,7 @@ pub(super) fn error(
     }
 }
 
-/// What a condition that did not hold means.
+/// Classifies a failed precondition.
 fn failed(condition: &Condition) -> Class {
     match condition {
         Condition::Absent => Class::Exists,
@@ -87,7 +87,7 @@ fn failed(condition: &Condition) -> Class {
     }
 }
 
-/// The words of an error: its own, or those of its details.
+/// Returns the message of an Azure error or, if it has none, the messages of its details.
 pub(crate) fn words(error: &Value) -> Option<String> {
     let own = error["message"].as_str().filter(|words| !words.is_empty());
     let details = || {

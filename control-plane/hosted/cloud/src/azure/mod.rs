@@ -1,4 +1,4 @@
-//! What Azure's services have in common: places, tokens, errors, requests.
+//! Code shared by all Azure services: environments, credentials, errors and the Resource Manager client.
 
 mod client;
 pub mod credential;

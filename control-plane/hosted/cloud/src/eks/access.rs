@@ -1,4 +1,4 @@
-//! The way into a cluster.
+//! Credentials for the API server of an EKS cluster.
 
 use std::time::Duration;
 
@@ -10,9 +10,9 @@ use evenkeel_hosted::provider::{Access, Class, CloudError};
 
 use super::Eks;
 
-/// How long the URL in a token is good; the cluster lets the token stand for about fifteen minutes.
+/// The expiry of the presigned URL in a token. The cluster nevertheless accepts the token for about 15 minutes.
 const LASTS: Duration = Duration::from_mins(1);
-/// What a token of EKS begins with.
+/// The prefix of an EKS bearer token.
 const PREFIX: &str = "k8s-aws-v1.";
 
 impl Eks {
@@ -23,14 +23,17 @@ impl Eks {
             message: format!("the cluster has no {what} yet"),
             retry_after: None,
         };
-        let cluster = self.cluster().await?.ok_or_else(|| not_yet("record"))?;
+        let cluster = self
+            .cluster()
+            .await?
+            .ok_or_else(|| not_yet("cloud resource"))?;
         let server = cluster["endpoint"].as_str().unwrap_or_default();
         if server.is_empty() {
-            return Err(not_yet("end point"));
+            return Err(not_yet("API server endpoint"));
         }
         let ca = cluster["certificateAuthority"]["data"].as_str();
         let ca = ca.and_then(|data| BASE64_STANDARD.decode(data).ok());
-        let ca = ca.ok_or_else(|| not_yet("certificate authority"))?;
+        let ca = ca.ok_or_else(|| not_yet("CA certificate"))?;
         let url = self
             .aws
             .identity_url(("x-k8s-aws-id", &self.name), LASTS)

@@ -1,12 +1,12 @@
-//! From EKS' documents to the shape of the config.
+//! Converts EKS API objects to the shape of the HostedCluster config.
 
 use serde_json::{Map, Value, json};
 
 use super::template;
 use crate::document::{or, put, unmarked};
 
-/// The config's shape of a cluster: its document, its node groups', and whether the EBS driver is there. `config` gives
-/// what is not the cloud's to say. What the cloud has none of is empty; what it does not say is left out.
+/// Converts a cluster and its node groups to the config's shape. `ebs` is whether the EBS CSI driver is installed, and `config`
+/// supplies the fields that EKS does not hold. A setting that is unset in EKS is empty; one that is unknown is omitted.
 pub fn cluster(config: &Value, cluster: &Value, groups: &[Value], ebs: bool) -> Value {
     let mut out = Map::new();
     for field in [
@@ -72,13 +72,13 @@ pub fn cluster(config: &Value, cluster: &Value, groups: &[Value], ebs: bool) -> 
     Value::Object(out)
 }
 
-/// The config's shape of a node group, in the way in which somebody wrote what means the same.
+/// Converts a node group to the config's shape, and keeps the user's spelling of equivalent values.
 fn as_wanted(wanted: &Value, shown: &Value) -> Value {
     let mut out = group(shown);
     out["tags"] = tags(&wanted["tags"], &shown["tags"]);
     let template = &shown["launchTemplate"];
     if template.is_object() && template.get("data").is_none() {
-        // What a template of one's own says, EKS does not: an empty text asks for nothing beside it.
+        // EKS does not report the contents of a user's launch template. An empty string in the config requests nothing.
         for field in ["imageId", "ec2SshKey", "userData"] {
             if wanted[field] == "" {
                 out[field] = "".into();
@@ -88,8 +88,8 @@ fn as_wanted(wanted: &Value, shown: &Value) -> Value {
     out
 }
 
-/// Tags that are anybody's to set. Those of AWS itself are shown only where a config has them: nobody can set them or take them
-/// away.
+/// Returns the tags that users can manage. Reserved `aws:` tags cannot be set or removed, so they are included only if the
+/// config lists them.
 fn tags(wanted: &Value, shown: &Value) -> Value {
     let shown = shown.as_object().into_iter().flatten();
     let shown = shown.filter(|(key, _)| !key.starts_with("aws:") || !wanted[key].is_null());
@@ -97,7 +97,7 @@ fn tags(wanted: &Value, shown: &Value) -> Value {
     Value::Object(shown.collect())
 }
 
-/// A key's ARN, or what the config names it by: an alias or an id, which creation has settled for good.
+/// Returns the KMS key's ARN, or the alias or id that the config uses for it. The key cannot change after creation.
 fn key(wanted: &Value, arn: &str) -> Value {
     let text = wanted.as_str().unwrap_or_default();
     let is_id = !text.is_empty() && arn.strip_suffix(text).is_some_and(|arn| arn.ends_with('/'));
@@ -109,7 +109,7 @@ fn key(wanted: &Value, arn: &str) -> Value {
     }
 }
 
-/// The config's shape of a node group.
+/// Converts a node group to the config's shape.
 pub fn group(group: &Value) -> Value {
     let mut out = Map::new();
     let scaling = &group["scalingConfig"];
@@ -139,8 +139,8 @@ pub fn group(group: &Value) -> Value {
     Value::Object(out)
 }
 
-/// What machines a group has. With a launch template the template says it and EKS does not. One that is kept for the cluster
-/// comes with its `data`, and is none of one's own.
+/// Writes a node group's instance settings. EKS does not report those that come from a launch template. A managed template
+/// arrives with its `data`, and is shown as plain fields instead of as `launchTemplate`.
 fn machines(out: &mut Map<String, Value>, group: &Value) {
     let own = &group["launchTemplate"];
     let kept = own.get("data");
@@ -188,7 +188,7 @@ fn machines(out: &mut Map<String, Value>, group: &Value) {
     }
 }
 
-/// Whether an AMI type is for GPUs, and for ARM; `None` where the image is somebody's own.
+/// Returns whether an AMI type is for GPUs and whether it is for ARM, or `None` for a custom AMI.
 fn ami(name: &str) -> Option<(bool, bool)> {
     if name == "CUSTOM" {
         return None;
@@ -197,7 +197,7 @@ fn ami(name: &str) -> Option<(bool, bool)> {
     Some((gpu, name.contains("ARM_64")))
 }
 
-/// The logs that are on, of however many entries there are.
+/// Returns the enabled log types from all `clusterLogging` entries.
 fn logging(logging: &Value) -> Value {
     let entries = logging["clusterLogging"].as_array();
     let on = entries.into_iter().flatten();
@@ -208,7 +208,7 @@ fn logging(logging: &Value) -> Value {
         .collect()
 }
 
-/// The role by its name, or by its ARN where the config has it so.
+/// Returns the role's name, or its ARN if the config uses the ARN.
 fn role(wanted: &Value, arn: &Value) -> Value {
     if wanted == arn {
         return arn.clone();
@@ -217,7 +217,7 @@ fn role(wanted: &Value, arn: &Value) -> Value {
     name.map_or(Value::Null, Value::from)
 }
 
-/// What is wrong with a node group, in EKS' words.
+/// Returns a node group's failed status and health issues as messages.
 pub fn problems(group: &Value) -> Vec<String> {
     let name = group["nodegroupName"].as_str().unwrap_or_default();
     let mut out = Vec::new();
@@ -278,8 +278,8 @@ mod tests {
         assert_eq!(group(&raw), want);
     }
 
-    /// Regression: tags of AWS' own were taken over into configs, and could not be taken out any more; and what Rancher writes as
-    /// empty beside a launch template was pushed for ever.
+    /// Reserved `aws:` tags must not be adopted into the config, where they could not be removed. The empty strings that Rancher
+    /// writes next to a launch template must not count as a difference, or they would be pushed forever.
     #[test]
     fn what_is_nobodys_to_change_is_no_difference() {
         let raw = json!({"name": "c", "tags": {"aws:cloudformation:stack-name": "s", "a": "1"},
@@ -362,12 +362,12 @@ mod tests {
         assert_eq!(
             group(json!({"userData": "/w=="})),
             nothing,
-            "what is no text is shown as it is"
+            "binary user data stays base64-encoded"
         );
         assert_eq!(
             group(json!(null)),
             json!({"launchTemplate": {}}),
-            "what cannot be read is not said"
+            "the fields of an unreadable template are omitted"
         );
     }
 

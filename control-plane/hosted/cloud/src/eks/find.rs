@@ -1,7 +1,7 @@
-//! What became of a request whose answer was lost.
+//! Finds the outcome of an EKS request whose response was lost.
 //!
-//! EKS tells nobody the token of a request. What is there now is compared with what was asked for; where it is not so, a
-//! running update that asks for the same is ours. Only a version of a launch template tells the token that it was made with.
+//! EKS does not report request tokens. A running update with the same parameters counts as this request; otherwise the current
+//! state is compared with the requested one. Only a launch template version records the token that created it.
 
 use evenkeel_hosted::{
     change::Step,
@@ -89,8 +89,8 @@ fn gone(it: Option<&Value>) -> Found {
     }
 }
 
-/// Whether an update asks for what an operation asks for: it is of its kind and names its values. One of the same kind
-/// with other values is another's.
+/// Returns whether an EKS update matches an operation: it has the right type and contains the operation's values. An update
+/// of the same type with other values belongs to another client.
 fn asks_for(update: &Value, operation: &Operation) -> bool {
     let kind = update["type"].as_str().unwrap_or_default();
     let is_of_kind = match operation {
@@ -116,7 +116,7 @@ fn asks_for(update: &Value, operation: &Operation) -> bool {
             .all(|text| values.iter().any(|value| value.contains(text.as_str())))
 }
 
-/// The texts that an update's parameters hold when it is this operation's.
+/// Returns the strings that the parameters of this operation's update must contain.
 fn wanted(operation: &Operation) -> Vec<String> {
     let mut texts = Vec::new();
     if let Operation::Upgrade { version } = operation {

@@ -1,4 +1,4 @@
-//! What operations on node groups send.
+//! Builds the EKS requests that create and update node groups.
 
 use evenkeel_hosted::{change::Change, merge, provider::CloudError};
 use evenkeel_shared::hosted::eks::AUTOSCALED;
@@ -12,14 +12,15 @@ use crate::{
     transport::Call,
 };
 
-/// A node group out of its config; what is left out is EKS' to choose, and subnets are those of the cluster. What it says of
-/// its machines is in the launch template that is kept for the cluster, unless it names another one.
+/// Builds the body for a new node group. EKS defaults the omitted fields, and the subnets default to the cluster's. Instance
+/// settings go into the cluster's managed launch template, unless the config names another template.
 pub(super) fn new(name: &str, config: &Value, upstream: &Value) -> Result<Value, CloudError> {
     let at = |field: &str| format!("nodeGroups[{name}].{field}");
     let subnets = filled(config, "subnets").or(filled(upstream, "subnets"));
-    let subnets = subnets.ok_or_else(|| invalid(&at("subnets"), "a new node group needs one"))?;
+    let subnets =
+        subnets.ok_or_else(|| invalid(&at("subnets"), "is required for a new node group"))?;
     let role = filled(config, "nodeRole");
-    let role = role.ok_or_else(|| invalid(&at("nodeRole"), "a new node group needs one"))?;
+    let role = role.ok_or_else(|| invalid(&at("nodeRole"), "is required for a new node group"))?;
     let mut body = json!({"nodegroupName": name, "subnets": subnets, "nodeRole": role});
     let mut scaling = Map::new();
     for field in ["minSize", "maxSize", "desiredSize"] {
@@ -30,7 +31,7 @@ pub(super) fn new(name: &str, config: &Value, upstream: &Value) -> Result<Value,
     if !scaling.is_empty() {
         body["scalingConfig"] = scaling.into();
     }
-    // An image of one's own says it.
+    // A custom AMI determines the Kubernetes version.
     let version = filled(config, "imageId").is_none().then_some("version");
     let copied = ["labels", "taints", "tags", "updateConfig"];
     for field in copied.into_iter().chain(version) {
@@ -56,7 +57,8 @@ pub(super) fn new(name: &str, config: &Value, upstream: &Value) -> Result<Value,
             "resourceTags",
         ] {
             if filled(config, field).is_some() {
-                let why = "the launch template that launchTemplate names has it";
+                let why =
+                    "cannot be set together with launchTemplate; set it in that launch template";
                 return Err(invalid(&at(field), why));
             }
         }
@@ -71,7 +73,7 @@ pub(super) fn new(name: &str, config: &Value, upstream: &Value) -> Result<Value,
     Ok(body)
 }
 
-/// The type of image for what a group asks; `None`: it asks for nothing.
+/// Returns the AMI type for the config's `gpu` and `arm` fields, or `None` if neither is set.
 fn ami(config: &Value) -> Option<&'static str> {
     let flag = |field: &str| given(config, field).map(|value| value == true);
     Some(match (flag("gpu"), flag("arm")) {
@@ -158,7 +160,7 @@ pub(super) fn update(
     }
 }
 
-/// The size that a group which the autoscaler scales needs because its own is outside of new bounds: EKS takes no such ones.
+/// Returns the clamped size of an autoscaled group whose current size is outside the new bounds, which EKS would reject.
 fn moved(bounds: &Map<String, Value>, seen: &Value) -> Option<i64> {
     seen["tags"]
         .get(AUTOSCALED)
@@ -169,30 +171,30 @@ fn moved(bounds: &Map<String, Value>, seen: &Value) -> Option<i64> {
     (within != standing).then_some(within)
 }
 
-/// Whether changes of machines can be had: they are made in the launch template that is kept for the cluster.
+/// Checks that instance settings can be changed, which is possible only in the cluster's managed launch template.
 fn can_change(has_template: bool, seen: &Value, changes: &[Change]) -> Result<(), CloudError> {
     let is_spot = seen["requestSpotInstances"] == true;
     let why = if is_spot && member(changes, "instanceType").is_some() {
-        "a group of spot instances has spotInstanceTypes"
+        "cannot be set for a Spot node group, which uses spotInstanceTypes"
     } else if has_template {
         return Ok(());
     } else if filled(seen, "launchTemplate").is_some() {
-        "the group's launch template has it, and is somebody else's"
+        "is set by a launch template that Evenkeel does not manage; change it in that template"
     } else {
-        "the group was made without a launch template, and AWS gives it none later: make another group"
+        "the node group was created without a launch template, and EKS cannot add one; create a new node group"
     };
     let field = changes.first().map(|change| change.path.to_string());
     Err(invalid(&field.unwrap_or_default(), why))
 }
 
-/// The version of a group that stays behind its control plane: EKS raises it unless it is told. Images of one's own, which
-/// have no type, have none to tell.
+/// Returns the version of a group that is behind its control plane, because EKS upgrades the group unless the request pins it.
+/// Returns `None` for a custom AMI, which has no AMI type and takes no version.
 fn standing<'a>(seen: &'a Value, upstream: &Value) -> Option<&'a Value> {
     let version = filled(seen, "version").filter(|_| given(seen, "gpu").is_some());
     version.filter(|version| **version != upstream["kubernetesVersion"])
 }
 
-/// EKS takes a template's id or its name, and its version as a text.
+/// Builds a launch template reference. EKS accepts either the id or the name, and the version as a string.
 fn template(template: &Value) -> Value {
     let mut out = Map::new();
     match (filled(template, "id"), filled(template, "name")) {
@@ -206,7 +208,7 @@ fn template(template: &Value) -> Value {
     Value::Object(out)
 }
 
-/// What to add and what to take away so that a group has these taints and no others. Taints are told apart by key and
+/// Returns the taints to add and to remove so that a group has exactly the desired ones. A taint is identified by its key and
 /// effect.
 fn taints(wanted: Option<&Value>, seen: &Value) -> Value {
     let id = |taint: &Value| (taint["key"].clone(), taint["effect"].clone());

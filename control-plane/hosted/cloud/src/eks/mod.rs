@@ -1,7 +1,7 @@
-//! EKS: clusters with managed node groups.
+//! The client for Amazon Elastic Kubernetes Service (EKS): clusters and their managed node groups.
 //!
-//! What its documents mean ([`decode`]) and what operations send ([`request`], and [`template`] to EC2) are plain
-//! functions; [`Eks`] asks.
+//! [`decode`] converts API objects, [`request`] builds requests and [`template`] builds EC2 launch template data, all as pure
+//! functions. [`Eks`] does the I/O.
 
 mod access;
 pub mod decode;
@@ -29,23 +29,23 @@ use serde_json::Value;
 
 use crate::{aws::Aws, invalid, transport::Call};
 
-/// The longest name of a cluster.
+/// The maximum length of a cluster name.
 const LONGEST_NAME: usize = 100;
-/// The add-on that `ebsCSIDriver` is about.
+/// The add-on that the `ebsCSIDriver` field installs.
 const EBS: &str = "aws-ebs-csi-driver";
 
-/// What clients with one credential remember of a region.
+/// A cache of immutable AWS data, shared by the clusters with one credential in one region.
 #[derive(Debug, Default)]
 pub struct Memory {
-    /// Updates that are over, by cluster: they are not asked for again.
+    /// The ids of finished updates, by cluster and node group. They are not described again.
     over: Mutex<BTreeMap<String, BTreeSet<String>>>,
-    /// Zones of subnets, which never change.
+    /// The availability zone of each subnet.
     zones: Mutex<BTreeMap<String, String>>,
-    /// What versions of launch templates say, which never changes, by template and number.
+    /// The data of launch template versions, by template id and version number.
     versions: Mutex<BTreeMap<(String, String), Value>>,
 }
 
-/// One cluster.
+/// The client for one EKS cluster.
 #[derive(Debug)]
 pub struct Eks {
     aws: Aws,
@@ -55,7 +55,7 @@ pub struct Eks {
 }
 
 impl Eks {
-    /// A client for the cluster of a config.
+    /// Creates a client for the cluster in `config`.
     pub fn new(aws: Aws, memory: Arc<Memory>, config: Value) -> Result<Self, CloudError> {
         let name = config["displayName"]
             .as_str()
@@ -76,7 +76,7 @@ impl Eks {
         self.aws.eks(&Call::get(action, path)).await
     }
 
-    /// A document, or `None` where there is no such thing.
+    /// Fetches a resource, or returns `None` if it does not exist.
     async fn look(&self, action: &'static str, path: String) -> Result<Option<Value>, CloudError> {
         match self.get(action, path).await {
             Ok(document) => Ok(Some(document)),

@@ -1,4 +1,4 @@
-//! Reads a cluster with all that belongs to it.
+//! Reads the state of an EKS cluster with its node groups, EBS add-on and running updates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::{EBS, Eks, decode};
 use crate::{aws::encode, document::made_by};
 
-/// Pages of a list at most; a list that is longer is an error, never cut.
+/// The maximum number of pages in a list. A longer list is an error and is never truncated.
 const PAGES: usize = 100;
 
 impl Eks {
@@ -27,31 +27,31 @@ impl Eks {
         Ok(document.map(|mut document| document["nodegroup"].take()))
     }
 
-    /// All node groups.
+    /// Fetches all node groups.
     pub(super) async fn groups(&self) -> Result<Vec<Value>, CloudError> {
         let list = self.path("/node-groups");
         let mut groups = Vec::new();
         for name in self.list("ListNodegroups", &list, "nodegroups").await? {
-            // One that went in between is not there.
+            // Skip a group that was deleted after it was listed.
             groups.extend(self.group(&name).await?);
         }
         Ok(groups)
     }
 
-    /// The EBS driver; `None`: it is not installed.
+    /// Fetches the EBS CSI driver add-on, or `None` if it is not installed.
     pub(super) async fn addon(&self) -> Result<Option<Value>, CloudError> {
         let path = self.path(&format!("/addons/{EBS}"));
         let document = self.look("DescribeAddon", path).await?;
         Ok(document.map(|mut document| document["addon"].take()))
     }
 
-    /// The EBS driver's state; `None`: it is not installed.
+    /// Fetches the status of the EBS CSI driver add-on, or `None` if it is not installed.
     pub(super) async fn ebs(&self) -> Result<Option<String>, CloudError> {
         let addon = self.addon().await?;
         Ok(addon.map(|addon| addon["status"].as_str().unwrap_or_default().to_owned()))
     }
 
-    /// All names of a list, page by page.
+    /// Fetches all names from a paginated list.
     async fn list(
         &self,
         action: &'static str,
@@ -78,19 +78,19 @@ impl Eks {
         Err(CloudError {
             class: Class::Unavailable,
             code: "answer".into(),
-            message: format!("{action} does not end after {PAGES} pages"),
+            message: format!("{action} returned more than {PAGES} pages"),
             retry_after: None,
         })
     }
 
-    /// Updates of the cluster or of a node group that are not over. An end point without such a list has none.
+    /// Fetches the running updates of the cluster or of a node group. An endpoint without `ListUpdates` counts as having none.
     pub(super) async fn updates(&self, group: Option<&str>) -> Result<Vec<Value>, CloudError> {
         let of = group.map(|group| format!("?nodegroupName={}", encode(group)));
         let of = of.unwrap_or_default();
         let list = self.path(&format!("/updates{of}"));
         let ids = match self.list("ListUpdates", &list, "updateIds").await {
             Ok(ids) => ids,
-            // AWS says that there is no cluster with a code of its own; a bare 404 is an emulator without the API.
+            // AWS reports a missing cluster with an error code. A bare 404 comes from an emulator that lacks this API.
             Err(error) if error.code == "http-404" => return Ok(Vec::new()),
             Err(error) => return Err(error),
         };
@@ -113,7 +113,7 @@ impl Eks {
                 over.insert(id);
             }
         }
-        // What is not listed any more is forgotten.
+        // Replacing the entry drops the ids that EKS has stopped listing.
         self.memory.over.lock().insert(key, over);
         Ok(running)
     }
@@ -190,8 +190,8 @@ impl Eks {
         }))
     }
 
-    /// The zones of the groups' subnets. Without the right to read subnets there are none: that is no reason to see
-    /// nothing of the cluster.
+    /// Returns the availability zones of each group's subnets. If the subnets cannot be described, for example for lack of
+    /// permission, their zones are omitted and the rest of the observation still succeeds.
     async fn pool_zones(&self, groups: &[Value]) -> BTreeMap<String, Vec<String>> {
         let subnets = |group: &Value| {
             let subnets = group["subnets"].as_array().cloned().unwrap_or_default();
@@ -210,7 +210,7 @@ impl Eks {
             match self.aws.zones(&unknown).await {
                 Ok(zones) => self.memory.zones.lock().extend(zones),
                 Err(error) => {
-                    tracing::debug!(cluster = self.name, %error, "zones of subnets are not known");
+                    tracing::debug!(cluster = self.name, %error, "failed to look up the availability zones of subnets");
                 }
             }
         }
@@ -227,7 +227,7 @@ impl Eks {
     }
 }
 
-/// Whether something runs, as the states say.
+/// Derives the cluster's activity from the status of the cluster, its node groups and the EBS add-on.
 pub(super) fn activity(cluster: &Value, groups: &[Value], ebs: Option<&str>) -> Activity {
     let status = cluster["status"].as_str().unwrap_or_default();
     match status {

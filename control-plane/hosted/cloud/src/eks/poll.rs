@@ -1,4 +1,4 @@
-//! Follows operations.
+//! Polls the progress of EKS operations.
 
 use evenkeel_hosted::{
     operation::Operation,
@@ -23,7 +23,7 @@ impl Eks {
         } else {
             match self.update(operation.pool(), id).await? {
                 Some(update) => of_update(&update),
-                None => Progress::Failed(format!("EKS knows nothing of update {id} any more")),
+                None => Progress::Failed(format!("update {id} was not found in EKS")),
             }
         };
         if let Some(template) = template
@@ -64,7 +64,7 @@ impl Eks {
     }
 }
 
-/// From an update's document.
+/// Converts the status of an EKS update to the operation's progress.
 pub(super) fn of_update(update: &Value) -> Progress {
     match update["status"].as_str().unwrap_or_default() {
         "InProgress" => Progress::Running(None),
@@ -87,7 +87,7 @@ pub(super) fn of_update(update: &Value) -> Progress {
 
 fn of_making(what: &str, it: Option<&Value>, problems: impl Fn(&Value) -> Vec<String>) -> Progress {
     let Some(it) = it else {
-        return Progress::Failed(format!("{what} is gone"));
+        return Progress::Failed(format!("{what} was not found"));
     };
     match it["status"].as_str().unwrap_or_default() {
         "CREATING" | "PENDING" => Progress::Running(None),
@@ -109,7 +109,7 @@ fn of_deleting(what: &str, it: Option<&Value>) -> Progress {
     };
     match it["status"].as_str().unwrap_or_default() {
         "DELETING" => Progress::Running(None),
-        status => Progress::Failed(format!("{what} was to go, and is {status}")),
+        status => Progress::Failed(format!("failed to delete {what}: its status is {status}")),
     }
 }
 
@@ -121,7 +121,10 @@ fn of_addon(addon: Option<&Value>, wanted: bool) -> Progress {
             Progress::Running(None)
         }
         (status, _) => {
-            let mut words = vec![format!("add-on {EBS} is {}", status.unwrap_or("not there"))];
+            let mut words = vec![format!(
+                "add-on {EBS} is {}",
+                status.unwrap_or("not installed")
+            )];
             let issues = addon.and_then(|addon| addon["health"]["issues"].as_array());
             words.extend(issues.into_iter().flatten().map(|issue| {
                 let text = |field: &str| issue[field].as_str().unwrap_or_default().to_owned();
@@ -166,11 +169,11 @@ mod tests {
             (making("CREATING"), running.clone()),
             (making("ACTIVE"), Progress::Succeeded),
             (making("FAILED"), failed("x could not be created")),
-            (of_making("x", None, none), failed("x is gone")),
+            (of_making("x", None, none), failed("x was not found")),
             (deleting("DELETING"), running.clone()),
             (
                 deleting("DELETE_FAILED"),
-                failed("x was to go, and is DELETE_FAILED"),
+                failed("failed to delete x: its status is DELETE_FAILED"),
             ),
             (of_deleting("x", None), Progress::Succeeded),
             (addon("CREATING", true), running.clone()),
@@ -187,7 +190,7 @@ mod tests {
             (of_addon(None, false), Progress::Succeeded),
             (
                 of_addon(None, true),
-                failed("add-on aws-ebs-csi-driver is not there"),
+                failed("add-on aws-ebs-csi-driver is not installed"),
             ),
         ];
         for (i, (got, want)) in table.into_iter().enumerate() {

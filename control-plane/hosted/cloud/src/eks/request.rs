@@ -1,6 +1,6 @@
-//! What operations send.
+//! Builds the EKS requests for each operation.
 //!
-//! Only what changes is sent: a value that is left out stays as it is in EKS.
+//! A request holds only the changed fields, because EKS keeps the value of every field that is omitted.
 
 use evenkeel_hosted::{
     change::{Change, Step},
@@ -13,22 +13,22 @@ use serde_json::{Map, Value, json};
 use super::{EBS, group};
 use crate::{aws::encode, invalid, transport::Call};
 
-/// What requests are made from.
+/// The cluster's identity and observed state, from which requests are built.
 #[derive(Clone, Copy, Debug)]
 pub struct From<'a> {
     /// The cluster's name.
     pub name: &'a str,
-    /// The cluster as it was seen, in the shape of the config; null: there is none.
+    /// The observed cluster in the shape of the config, or null if the cluster does not exist.
     pub upstream: &'a Value,
-    /// `arn` of the cluster; by the groups' names: `groups`, their ARNs, `templates`, their launch templates where
-    /// these are kept for the cluster, and `repairs`, how their nodes are repaired.
+    /// Observed data outside the config: the cluster's `arn`, and three maps by node group name: `groups` (ARNs), `templates`
+    /// (managed launch templates) and `repairs` (node repair configs).
     pub known: &'a Value,
-    /// Makes a repeated request the same one.
+    /// The idempotency token.
     pub token: &'a str,
 }
 
-/// The requests of an operation, in order. Those of tags are done when they are answered and may be several; all others
-/// are one.
+/// Builds the requests for an operation, in the order to send them. A tag update is synchronous and may need several
+/// requests. Every other operation needs one.
 pub fn calls(from: From<'_>, operation: &Operation) -> Result<Vec<Call>, CloudError> {
     match operation {
         Operation::CreateCluster { config } => create(from, config),
@@ -62,7 +62,7 @@ impl From<'_> {
         format!("/clusters/{}{rest}", encode(self.name))
     }
 
-    /// A request that changes something below the cluster, with the token.
+    /// Builds a POST to a path under the cluster, with the idempotency token.
     pub(super) fn post(&self, action: &'static str, rest: &str, mut body: Value) -> Call {
         body["clientRequestToken"] = self.token.into();
         Call {
@@ -86,7 +86,8 @@ impl From<'_> {
 fn create(from: From<'_>, config: &Value) -> Result<Vec<Call>, CloudError> {
     let mut vpc = Map::new();
     let subnets = filled(config, "subnets");
-    let subnets = subnets.ok_or_else(|| invalid("subnets", "a new cluster needs at least two"))?;
+    let subnets =
+        subnets.ok_or_else(|| invalid("subnets", "a new cluster needs at least two subnets"))?;
     vpc.insert("subnetIds".into(), subnets.clone());
     if let Some(groups) = filled(config, "securityGroups") {
         vpc.insert("securityGroupIds".into(), groups.clone());
@@ -102,14 +103,14 @@ fn create(from: From<'_>, config: &Value) -> Result<Vec<Call>, CloudError> {
     if config["publicAccess"] == false && config["privateAccess"] == false {
         return Err(invalid(
             "publicAccess",
-            "is off, and privateAccess too: nobody could reach it",
+            "cannot be false while privateAccess is false: the API server would be unreachable",
         ));
     }
     if let Some(sources) = filled(config, "publicAccessSources") {
         vpc.insert("publicAccessCidrs".into(), sources.clone());
     }
     let role = filled(config, "serviceRole");
-    let role = role.ok_or_else(|| invalid("serviceRole", "a new cluster needs one"))?;
+    let role = role.ok_or_else(|| invalid("serviceRole", "is required for a new cluster"))?;
     let mut body = json!({"name": from.name, "roleArn": role, "resourcesVpcConfig": vpc});
     if let Some(version) = filled(config, "kubernetesVersion") {
         body["version"] = version.clone();
@@ -134,9 +135,17 @@ fn create(from: From<'_>, config: &Value) -> Result<Vec<Call>, CloudError> {
             body["encryptionConfig"] =
                 json!([{"resources": ["secrets"], "provider": {"keyArn": key}}]);
         }
-        (true, None) => return Err(invalid("kmsKey", "secretsEncryption needs one")),
+        (true, None) => {
+            return Err(invalid(
+                "kmsKey",
+                "is required when secretsEncryption is true",
+            ));
+        }
         (false, Some(_)) => {
-            return Err(invalid("secretsEncryption", "is off, and kmsKey is given"));
+            return Err(invalid(
+                "secretsEncryption",
+                "must be true when kmsKey is set",
+            ));
         }
         (false, None) => {}
     }
@@ -159,7 +168,7 @@ fn cluster(from: From<'_>, call: &str, changes: &[Change]) -> Result<Vec<Call>, 
     };
     match call {
         "endpointAccess" => {
-            // The two go together: one at a time, both could be off for a moment, which is refused.
+            // Send both fields together. Separate updates could disable both for a moment, which EKS rejects.
             let to = |field: &str| {
                 let changed = member(changes, field);
                 let value = changed.unwrap_or(&from.upstream[field]);
@@ -167,7 +176,7 @@ fn cluster(from: From<'_>, call: &str, changes: &[Change]) -> Result<Vec<Call>, 
             };
             let (public, private) = (to("publicAccess"), to("privateAccess"));
             if public == false && private == false {
-                let why = "is off, and privateAccess too: nobody could reach it";
+                let why = "cannot be false while privateAccess is false: the API server would be unreachable";
                 return Err(invalid("publicAccess", why));
             }
             update(json!({"resourcesVpcConfig":
@@ -211,9 +220,12 @@ fn cluster(from: From<'_>, call: &str, changes: &[Change]) -> Result<Vec<Call>, 
 }
 
 pub(super) fn tags(arn: &Value, changes: &[Change]) -> Result<Vec<Call>, CloudError> {
-    let arn = arn
-        .as_str()
-        .ok_or_else(|| invalid("tags", "there is no ARN to tag"))?;
+    let arn = arn.as_str().ok_or_else(|| {
+        invalid(
+            "tags",
+            "cannot be changed because EKS reported no ARN for the resource",
+        )
+    })?;
     let path = format!("/tags/{}", encode(arn));
     let (set, gone) = keys(changes);
     let mut calls = Vec::new();
@@ -239,7 +251,7 @@ pub(super) fn tags(arn: &Value, changes: &[Change]) -> Result<Vec<Call>, CloudEr
     Ok(calls)
 }
 
-/// Changes of a map's keys: those that get a value, and those that go.
+/// Splits the changes to a map into the entries to set and the keys to remove.
 pub(super) fn keys(changes: &[Change]) -> (Map<String, Value>, Vec<Value>) {
     let (mut set, mut gone) = (Map::new(), Vec::new());
     for change in changes {
@@ -248,7 +260,7 @@ pub(super) fn keys(changes: &[Change]) -> (Map<String, Value>, Vec<Value>) {
                 set.insert(key.clone(), value.clone());
             }
             (Some(Step::Key(key)), None) => gone.push(key.as_str().into()),
-            // The map itself, where one side has none at all.
+            // The change is to the whole map if one side does not have the map at all.
             (_, Some(Value::Object(map))) => set.extend(map.clone()),
             _ => {}
         }
@@ -256,7 +268,7 @@ pub(super) fn keys(changes: &[Change]) -> (Map<String, Value>, Vec<Value>) {
     (set, gone)
 }
 
-/// What a field of the last step becomes, also within an atomic group (`a+b`).
+/// Returns the new value of the field whose path ends in `field`, even if it is part of an atomic group (`a+b`).
 pub(super) fn member<'a>(changes: &'a [Change], field: &str) -> Option<&'a Value> {
     changes.iter().find_map(|change| {
         let Some(Step::Field(name)) = change.path.0.last() else {
@@ -280,12 +292,12 @@ fn texts(value: Option<&Value>) -> Vec<String> {
     list.filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
-/// A value that is given: null is not.
+/// Returns the value of a field unless it is missing or null.
 pub(super) fn given<'a>(config: &'a Value, field: &str) -> Option<&'a Value> {
     config.get(field).filter(|value| !value.is_null())
 }
 
-/// A value that is given and not empty.
+/// Returns the value of a field unless it is missing, null or empty.
 pub(super) fn filled<'a>(config: &'a Value, field: &str) -> Option<&'a Value> {
     given(config, field).filter(|value| match value {
         Value::String(text) => !text.is_empty(),

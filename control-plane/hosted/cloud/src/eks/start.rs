@@ -1,4 +1,4 @@
-//! Sends operations.
+//! Starts EKS operations.
 
 use evenkeel_hosted::{
     operation::Operation,
@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::{EBS, Eks, request, template_settings::with_template};
 use crate::{document::MARK, transport::Call};
 
-/// The id of what is followed by its own state and not by an update.
+/// The placeholder id of an operation that is tracked through the resource's status instead of through an EKS update.
 pub(super) const BY_STATE: &str = "state";
 
 impl Eks {
@@ -88,7 +88,7 @@ impl Eks {
         })
     }
 
-    /// An add-on that could not be made stands in the way of the next attempt, and goes first. What it installed stays.
+    /// Deletes an add-on in `CREATE_FAILED`, which would block the next attempt. Its objects in the cluster are preserved.
     async fn clear_addon(&self) -> Result<(), CloudError> {
         const FAILED: &str = "CREATE_FAILED";
         if self.ebs().await?.as_deref() != Some(FAILED) {
@@ -105,13 +105,13 @@ impl Eks {
             class: Class::Busy,
             code: FAILED.into(),
             message: format!(
-                "add-on {EBS} could not be made, and is deleted before it is made again"
+                "add-on {EBS} failed to install and is being deleted before the next attempt"
             ),
             retry_after: None,
         })
     }
 
-    /// A role that is given by its name gets an ARN of this account.
+    /// Expands a role name in `roleArn` to an ARN in the credential's account.
     async fn name_role(&self, body: Option<&mut Value>) -> Result<(), CloudError> {
         let Some(role) = body.map(|body| &mut body["roleArn"]) else {
             return Ok(());
@@ -126,8 +126,8 @@ impl Eks {
         Ok(())
     }
 
-    /// EKS has one code for what exists already and for what is busy. After the first of several requests an error does
-    /// not mean that nothing was done.
+    /// Refines the class of an error. EKS uses one code for both "already exists" and "busy". Also, an error after the first of
+    /// several requests means that the operation may be partly applied.
     async fn refusal(&self, operation: &Operation, error: CloudError, sent: usize) -> CloudError {
         let exists = match operation {
             Operation::CreateCluster { .. } if error.class == Class::Busy => {

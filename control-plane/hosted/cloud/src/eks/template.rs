@@ -1,9 +1,9 @@
-//! The launch template that is kept for a cluster, and what its versions say of node groups' machines.
+//! A cluster's managed launch template: converts between its versions and the instance settings of node groups.
 //!
-//! A node group can only ever have versions of the template that it was made with. So there is one template for a cluster,
-//! and each group that says something of its machines has a version of its own. The first version is nobody's: it is the
-//! default one, which EC2 does not let go. Rancher keeps templates in the same way, and its groups stay with them: they get
-//! versions there, and nothing else of Rancher's is touched.
+//! A node group can only use versions of the template that it was created with. Each cluster therefore has one template, and
+//! each group with instance settings has its own version. The first version is an unused placeholder, because EC2 cannot delete
+//! the default version. Rancher manages templates in the same way. A group that Rancher created stays on Rancher's template and
+//! gets its new versions there; nothing else in that template is modified.
 
 use std::collections::BTreeMap;
 
@@ -14,28 +14,28 @@ use serde_json::{Map, Value, json};
 use super::request::{filled, keys};
 use crate::{aws::template::Version, document::put};
 
-/// What marks a template for people.
+/// The tag that warns users not to edit a managed template.
 pub const TAG: (&str, &str) = ("evenkeel.io/managed", "do-not-modify-or-delete");
-/// What the description of a version that was made here begins with.
+/// The description prefix of the versions that Evenkeel creates.
 const MARK: &str = "evenkeel: ";
-/// The type that EKS takes when none is named. Only one that the template names can be changed later.
+/// The default instance type of EKS. It is set explicitly, because the type can be changed later only if the template has it.
 const TYPE: &str = "t3.medium";
-/// What images call their root disks: those of EKS the first.
+/// The root device names that AMIs use. EKS-optimized AMIs use the first.
 const ROOTS: [&str; 2] = ["/dev/xvda", "/dev/sda1"];
-/// What is tagged with `resourceTags`.
+/// The resource types that `resourceTags` applies to.
 const TAGGED: [&str; 2] = ["instance", "volume"];
-/// The name of a cluster's template.
+/// Returns the name of a cluster's managed template.
 pub fn name(cluster: &str) -> String {
     format!("evenkeel-managed-lt-{cluster}")
 }
 
-/// Whether a node group's launch template is one that versions are made of here.
+/// Returns whether a node group uses the managed launch template of Evenkeel or Rancher for this cluster.
 pub fn is_kept(cluster: &str, group: &Value) -> bool {
     let its = &group["launchTemplate"]["name"];
     *its == name(cluster) || *its == format!("rancher-managed-lt-{cluster}")
 }
 
-/// Whether a new node group needs a version: it says something of its machines, and names no template of its own.
+/// Returns whether a new node group needs a version: it has instance settings and names no launch template of its own.
 pub fn is_needed(config: &Value) -> bool {
     let is_spot = config["requestSpotInstances"] == true;
     let fields = [
@@ -52,12 +52,12 @@ pub fn is_needed(config: &Value) -> bool {
         && fields.any(|field| filled(config, field).is_some())
 }
 
-/// The first version of a template: there is none without anything in it.
+/// Returns the data of the placeholder first version. EC2 rejects a version with empty data.
 pub fn nobodys() -> Value {
     json!({"userData": BASE64_STANDARD.encode("nobody's")})
 }
 
-/// The version of a new node group.
+/// Builds the launch template data for a new node group.
 pub fn of(config: &Value) -> Value {
     let mut data = json!({});
     for field in ["imageId", "ec2SshKey", "userData", "diskSize"] {
@@ -65,7 +65,7 @@ pub fn of(config: &Value) -> Value {
             set(&mut data, field, value);
         }
     }
-    // Types of spot groups are EKS' to know.
+    // The instance types of a Spot group are set on the node group, not in the template.
     if config["requestSpotInstances"] != true {
         set(&mut data, "instanceType", &config["instanceType"]);
     }
@@ -74,7 +74,7 @@ pub fn of(config: &Value) -> Value {
     data
 }
 
-/// The version that follows on another one: all that is not changed stays, also what nobody models here.
+/// Applies changes to the data of a version. All other settings are preserved, including those that the config does not model.
 pub fn changed(before: &Value, changes: &[Change]) -> Value {
     let mut data = before.clone();
     for change in changes {
@@ -108,7 +108,7 @@ fn set(data: &mut Value, field: &str, value: &Value) {
     }
 }
 
-/// The root disk.
+/// Returns the block device mapping of the root volume.
 pub fn root(data: &mut Value) -> Option<&mut Value> {
     let disks = data.get_mut("blockDeviceMappingSet")?.as_array_mut()?;
     disks.iter_mut().find(|disk| is_root(disk))
@@ -125,7 +125,7 @@ fn items(list: Value) -> Vec<Value> {
     }
 }
 
-/// Sets and takes away tags of the instances and of their volumes.
+/// Sets and removes the tags of instances and their volumes.
 fn tag(data: &mut Value, tags: &Map<String, Value>, gone: &[Value]) {
     if tags.is_empty() && gone.is_empty() {
         return;
@@ -145,7 +145,7 @@ fn tag(data: &mut Value, tags: &Map<String, Value>, gone: &[Value]) {
         });
         let news = tags.iter();
         its.extend(news.map(|(key, value)| json!({"key": key, "value": value})));
-        // EC2 takes no list of none.
+        // EC2 rejects an empty tag list.
         if !its.is_empty() {
             others.push(json!({"resourceType": kind, "tagSet": its}));
         }
@@ -153,7 +153,7 @@ fn tag(data: &mut Value, tags: &Map<String, Value>, gone: &[Value]) {
     data["tagSpecificationSet"] = others.into();
 }
 
-/// Writes what a version says into a node group's config.
+/// Writes the settings of a version into a node group's config.
 pub fn show(out: &mut Map<String, Value>, data: &Value) {
     let text = |member: &str| Value::from(data[member].as_str().unwrap_or_default());
     put(out, "imageId", text("imageId"));
@@ -170,7 +170,7 @@ pub fn show(out: &mut Map<String, Value>, data: &Value) {
     let coded = data["userData"].as_str().unwrap_or_default();
     let text = BASE64_STANDARD.decode(coded).ok();
     let text = text.and_then(|bytes| String::from_utf8(bytes).ok());
-    // What is no text is shown as it is.
+    // User data that is not UTF-8 stays base64-encoded.
     put(
         out,
         "userData",
@@ -185,20 +185,20 @@ pub fn show(out: &mut Map<String, Value>, data: &Value) {
     put(out, "resourceTags", Value::Object(tags.collect()));
 }
 
-/// The description of a version that is made for a node group by the operation with this token.
+/// Returns the description of a new version, which records the node group and the operation's token.
 pub fn description(group: &str, token: &str) -> String {
     format!("{MARK}node group {group}, {token}")
 }
 
-/// The number of the version that the operation with this token made.
+/// Returns the number of the version that the operation with this token created.
 pub fn made_by<'a>(versions: &'a [Version], token: &str) -> Option<&'a str> {
     let marked = marked(versions).filter(|version| version.description.ends_with(token));
-    // Later ones are copies.
+    // Later versions with the same description are copies.
     let first = marked.min_by_key(|version| version.number.parse::<u64>().ok());
     first.map(|version| version.number.as_str())
 }
 
-/// The numbers of versions that were made here. Where several have one description, somebody made copies: they are left alone.
+/// Returns the numbers of the versions that Evenkeel created. Skips those that share a description, as a user has copied them.
 pub fn made_here(versions: &[Version]) -> Vec<String> {
     let is_copied = |version: &Version| {
         let same = versions
@@ -361,7 +361,7 @@ mod tests {
                 vec![key("x", None), key("theirs", None)],
                 vec![
                     ("/tagSpecificationSet/1/tagSet", json!([tag("y", "1")])),
-                    // EC2 takes no list of none.
+                    // EC2 rejects an empty tag list.
                     ("/tagSpecificationSet/2", Value::Null),
                 ],
             ),

@@ -1,4 +1,4 @@
-//! Reads, makes and tidies up versions of the launch template that is kept for a cluster.
+//! Reads, creates and garbage-collects versions of a cluster's managed launch template.
 
 use evenkeel_hosted::{
     operation::Operation,
@@ -9,23 +9,23 @@ use serde_json::{Value, json};
 use super::{Eks, template};
 use crate::invalid;
 
-/// When more versions than this are remembered, they are forgotten: clusters come and go.
+/// The version cache is cleared when it exceeds this size, so that deleted clusters do not accumulate in it.
 const REMEMBERED: usize = 5_000;
 
-/// A version that was made for an operation.
+/// A launch template version that was created for an operation.
 pub(super) struct Made {
     pub template: String,
     version: String,
 }
 
 impl Made {
-    /// As EKS takes it.
+    /// Returns the `launchTemplate` reference for an EKS request.
     pub fn named(&self) -> Value {
         json!({"id": self.template, "version": self.version})
     }
 }
 
-/// An id of something that runs, with the launch template that is to be tidied up when it is over.
+/// Appends to an operation id the launch template to garbage-collect when the operation has finished.
 pub(super) fn with_template(id: &str, template: Option<&str>) -> String {
     match template {
         Some(template) => format!("{id} {template}"),
@@ -34,14 +34,14 @@ pub(super) fn with_template(id: &str, template: Option<&str>) -> String {
 }
 
 impl Eks {
-    /// The launch template of a node group, if it is one that is kept here.
+    /// Returns the id of a node group's launch template, if that template is managed.
     pub(super) fn kept<'a>(&self, group: &'a Value) -> Option<&'a str> {
         let id = group["launchTemplate"]["id"].as_str();
         id.filter(|_| template::is_kept(&self.name, group))
     }
 
-    /// Adds what the launch templates that are kept here say of their groups' machines: `data`, which is null where it cannot
-    /// be read. That is no reason to see nothing of the cluster.
+    /// Adds `launchTemplate.data` to each group that uses a managed template. If the data cannot be read, it is null and the rest
+    /// of the observation still succeeds.
     pub(super) async fn read_machines(&self, groups: &mut [Value]) {
         let mut is_readable = true;
         for group in groups {
@@ -54,14 +54,14 @@ impl Eks {
                 _ => Ok(None),
             };
             if let Err(error) = &data {
-                tracing::warn!(cluster = self.name, %error, "the machines of node groups are not known");
+                tracing::warn!(cluster = self.name, %error, "failed to read the launch template of a node group");
                 is_readable = false;
             }
             group["launchTemplate"]["data"] = data.ok().flatten().unwrap_or_default();
         }
     }
 
-    /// What a version says, which never changes; `None`: there is none.
+    /// Returns the data of a version, or `None` if it does not exist. Versions are immutable, so they are cached.
     async fn version(&self, template: &str, number: &str) -> Result<Option<Value>, CloudError> {
         let key = (template.to_owned(), number.to_owned());
         let known = self.memory.versions.lock().get(&key).cloned();
@@ -79,7 +79,7 @@ impl Eks {
         Ok(known.get(&key).cloned())
     }
 
-    /// Makes the version that an operation needs, if it needs one.
+    /// Creates a launch template version for an operation, if the operation needs one.
     pub(super) async fn made(
         &self,
         operation: &Operation,
@@ -100,7 +100,10 @@ impl Eks {
                 let (id, version) = text("id").zip(text("version")).unwrap_or_default();
                 let before = self.version(id, version).await?.ok_or_else(|| {
                     let field = format!("nodeGroups[{name}].launchTemplate");
-                    invalid(&field, &format!("{id} has no version {version} any more"))
+                    invalid(
+                        &field,
+                        &format!("version {version} of launch template {id} was not found"),
+                    )
                 })?;
                 (name, id.to_owned(), template::changed(&before, changes))
             }
@@ -142,15 +145,15 @@ impl Eks {
         }
     }
 
-    /// A version that nothing came of goes at once.
+    /// Deletes a version whose EKS request failed.
     pub(super) async fn unmake(&self, made: &Made) {
         let versions = [made.version.clone()];
         let deleted = self.aws.delete_template_versions(&made.template, &versions);
         self.log_rest(&made.template, deleted.await);
     }
 
-    /// Deletes versions that were made here and that no node group has any more. What cannot be deleted now goes the next
-    /// time.
+    /// Deletes the versions that Evenkeel created and that no node group uses. If that fails, the next cleanup deletes
+    /// them.
     pub(super) async fn tidy(&self, template: &str) {
         self.log_rest(template, self.delete_unused(template).await);
     }
@@ -165,23 +168,23 @@ impl Eks {
         self.aws.delete_template_versions(id, &unused).await
     }
 
-    /// Deletes the template that was made for the cluster, which has no groups any more.
+    /// Deletes the cluster's managed template. The cluster has no node groups at this point.
     pub(super) async fn drop_template(&self) {
         let name = template::name(&self.name);
         self.log_rest(&name, self.aws.delete_template(&name).await);
     }
 
-    /// What is left of a launch template costs nothing and holds nothing up.
+    /// Logs a failed cleanup. It is not an error, because a leftover launch template is free and blocks nothing.
     fn log_rest(&self, template: &str, deleted: Result<(), CloudError>) {
         match deleted {
             Err(error) if error.class != Class::NotFound => {
-                tracing::warn!(cluster = self.name, template, %error, "a launch template, or versions of it, may be left");
+                tracing::warn!(cluster = self.name, template, %error, "failed to delete a launch template or its unused versions");
             }
             _ => {}
         }
     }
 
-    /// What became of a change of machines: the version that was made for it tells.
+    /// Finds the outcome of an update of instance settings, through the version that was created with its token.
     pub(super) async fn moved(&self, group: &str, token: &str) -> Result<Found, CloudError> {
         let Some(seen) = self.group(group).await? else {
             return Ok(Found::Nothing);
@@ -206,7 +209,7 @@ impl Eks {
     }
 }
 
-/// Whether an update brings a group to a version of its launch template.
+/// Returns whether an update moves a node group to this launch template version.
 fn is_to(update: &Value, version: &str) -> bool {
     let mut parameters = update["params"].as_array().into_iter().flatten();
     parameters.any(|one| one["type"] == "LaunchTemplateVersion" && one["value"] == version)

@@ -1,14 +1,14 @@
-//! From GKE's documents to the shape of the config.
+//! Converts GKE API objects to the shape of the HostedCluster config.
 //!
-//! GKE leaves out what is false, zero or empty, and writes 64-bit numbers as texts.
+//! GKE omits fields that are false, zero or empty, and encodes 64-bit integers as strings.
 
 use evenkeel_shared::hosted::gke::{OWN_LOGS, OWN_METRICS};
 use serde_json::{Map, Value, json};
 
 use crate::document::{or, put, unmarked};
 
-/// The config's shape of a cluster. `config` gives what is not the cloud's to say, and the way in which somebody wrote
-/// what means the same.
+/// Converts a cluster to the config's shape. `config` supplies the fields that GKE does not report, and the user's spelling
+/// of equivalent values.
 pub fn cluster(config: &Value, cluster: &Value) -> Value {
     let mut out = Map::new();
     for field in [
@@ -94,7 +94,7 @@ pub fn cluster(config: &Value, cluster: &Value) -> Value {
     put(&mut out, "locations", or(&cluster["locations"], json!([])));
     let autopilot = json!({"enabled": flag(&cluster["autopilot"]["enabled"])});
     put(&mut out, "autopilotConfig", autopilot);
-    // An Autopilot cluster's pools come and go by themselves, and are nobody's to have in a config.
+    // GKE manages the node pools of an Autopilot cluster, so they never appear in a config.
     let is_autopilot = cluster["autopilot"]["enabled"] == true;
     let pools = cluster["nodePools"].as_array().into_iter().flatten();
     let pools = pools.filter(|_| !is_autopilot).map(|shown| {
@@ -106,7 +106,7 @@ pub fn cluster(config: &Value, cluster: &Value) -> Value {
     Value::Object(out)
 }
 
-/// Who reaches the API server. While everybody does, GKE keeps no list: the config's is the one to come back to.
+/// Converts the authorized networks. GKE stores no list while they are disabled, so the config's list is kept for re-enabling.
 fn networks(wanted: &Value, shown: &Value) -> Value {
     let is_on = shown["enabled"] == true;
     let blocks = shown["cidrBlocks"].as_array().into_iter().flatten();
@@ -121,7 +121,7 @@ fn networks(wanted: &Value, shown: &Value) -> Value {
     json!({"enabled": is_on, "cidrBlocks": blocks})
 }
 
-/// The config's shape of a pool.
+/// Converts a node pool to the config's shape.
 pub fn pool(wanted: &Value, pool: &Value) -> Value {
     let mut out = Map::new();
     put(&mut out, "name", pool["name"].clone());
@@ -174,7 +174,7 @@ pub fn pool(wanted: &Value, pool: &Value) -> Value {
     Value::Object(out)
 }
 
-/// How a pool scales itself. While it does not, its bounds mean nothing, and GKE keeps none.
+/// Converts a pool's autoscaling settings. GKE stores no bounds while autoscaling is off.
 fn scaling(wanted: &Value, shown: &Value) -> Value {
     let scales = shown["enabled"] == true;
     let mut out = Map::new();
@@ -190,8 +190,8 @@ fn scaling(wanted: &Value, shown: &Value) -> Value {
     Value::Object(out)
 }
 
-/// A value in the way in which its creation asked for it: a block of addresses by its size alone (`/14`), a network by its
-/// whole path.
+/// Returns the config's spelling of a value if GKE reports an equivalent one: a CIDR block that was requested by size alone
+/// (`/14`), or a network that was requested by its full path.
 fn as_asked(asked: &Value, shown: Value) -> Value {
     let is_so = match (asked.as_str(), shown.as_str()) {
         (Some(size), Some(block)) if size.starts_with('/') => block.ends_with(size),
@@ -203,7 +203,7 @@ fn as_asked(asked: &Value, shown: Value) -> Value {
     if is_so { asked.clone() } else { shown }
 }
 
-/// A 64-bit number, which may be a text; absent is 0.
+/// Parses a 64-bit integer that may be encoded as a string. A missing value is 0.
 fn number(value: &Value) -> Value {
     let text = value.as_str().and_then(|text| text.parse::<i64>().ok());
     json!(text.or(value.as_i64()).unwrap_or_default())
@@ -222,7 +222,7 @@ fn text(document: &Value, at: &str) -> Value {
 mod tests {
     use super::*;
 
-    /// KCC#11911: `{}` is nobody's wish.
+    /// Config Connector issue 11911: an empty object from GKE means zero values, not a setting that a user chose.
     #[test]
     fn what_is_left_out_is_zero() {
         let raw = json!({"name": "p", "maxPodsConstraint": {"maxPodsPerNode": "32"}, "management": {},
@@ -253,7 +253,7 @@ mod tests {
         }
     }
 
-    /// Regression: it was shown as a conflict that nobody could end.
+    /// An equivalent value of a create-only field must not be reported as a conflict, which the user could never resolve.
     #[test]
     fn what_creation_was_asked_for_stays_as_written() {
         let raw = json!({"network": "n", "subnetwork": "s", "ipAllocationPolicy": {"clusterIpv4CidrBlock": "10.4.0.0/14"}});
@@ -277,7 +277,7 @@ mod tests {
         }
     }
 
-    /// Regression: an Autopilot cluster that was made here could never be taken over: its config may have no pools.
+    /// The config of an Autopilot cluster may not list pools, so reporting them would make the cluster impossible to adopt.
     #[test]
     fn pools_of_an_autopilot_are_its_own() {
         let raw = |on: bool| json!({"autopilot": {"enabled": on}, "nodePools": [{"name": "default-pool"}]});

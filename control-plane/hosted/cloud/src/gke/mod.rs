@@ -1,6 +1,6 @@
-//! GKE: clusters with node pools.
+//! The client for Google Kubernetes Engine (GKE): clusters and their node pools.
 //!
-//! What its documents mean ([`decode`]) and what operations send ([`request`]) are plain functions; [`Gke`] asks.
+//! [`decode`] converts API objects and [`request`] builds requests, both as pure functions. [`Gke`] does the I/O.
 
 pub mod decode;
 pub mod request;
@@ -20,10 +20,10 @@ use crate::{
     transport::Call,
 };
 
-/// The longest name of a project, a place or a cluster.
+/// The maximum length of a project, location or cluster name.
 const LONGEST: usize = 63;
 
-/// One cluster.
+/// The client for one GKE cluster.
 #[derive(Debug)]
 pub struct Gke {
     google: Google,
@@ -34,7 +34,7 @@ pub struct Gke {
 }
 
 impl Gke {
-    /// A client for the cluster of a config. Its names become parts of paths, and are held against what Google allows.
+    /// Creates a client for the cluster in `config`. Validates the project, location and cluster names, which go into URL paths.
     pub fn new(google: Google, config: Value) -> Result<Self, CloudError> {
         let name = |fields: &[&str], colon: bool| {
             let field = fields.iter().find(|field| {
@@ -52,7 +52,7 @@ impl Gke {
                     || (colon && ".:".contains(c))
             };
             if value.is_empty() || value.len() > LONGEST || !value.chars().all(good) {
-                return Err(invalid(fields[0], "is no name of Google's"));
+                return Err(invalid(fields[0], "is not a valid Google Cloud name"));
             }
             Ok(value.to_owned())
         };
@@ -80,7 +80,7 @@ impl Gke {
         }
     }
 
-    /// Operations on this cluster that are not over. GKE's list has no pages.
+    /// Fetches the unfinished operations on this cluster. GKE does not paginate this list.
     async fn operations(&self) -> Result<Vec<Value>, CloudError> {
         let list = self
             .look("operations.list", format!("{}/operations", self.parent))
@@ -137,7 +137,7 @@ impl Gke {
             body["cluster"]["resourceLabels"][MARK] = token.into();
         }
         let answer = self.google.send(&call).await.map_err(|error| {
-            // A fingerprint that does not hold has the code of what is busy; only this call sends one.
+            // A stale label fingerprint has the same code as a busy cluster. Only this call sends a fingerprint.
             let is_stale = error.class == Class::Busy && call.path.ends_with(":setResourceLabels");
             if is_stale {
                 CloudError {
@@ -159,7 +159,7 @@ impl Gke {
         let path = format!("{}/operations/{}", self.parent, crate::aws::encode(id));
         let Some(operation) = self.look("operations.get", path).await? else {
             return Ok(Progress::Failed(format!(
-                "GKE knows nothing of operation {id} any more"
+                "operation {id} was not found in GKE"
             )));
         };
         Ok(of_operation(&operation))
@@ -195,27 +195,27 @@ impl Gke {
             retry_after: None,
         };
         let cluster = self.look("clusters.get", self.target()).await?;
-        let cluster = cluster.ok_or_else(|| not_yet("record"))?;
+        let cluster = cluster.ok_or_else(|| not_yet("cloud resource"))?;
         let host = cluster["endpoint"].as_str().filter(|host| !host.is_empty());
-        let host = host.ok_or_else(|| not_yet("end point"))?;
+        let host = host.ok_or_else(|| not_yet("API server endpoint"))?;
         let ca = cluster["masterAuth"]["clusterCaCertificate"].as_str();
         let ca = ca.and_then(|data| BASE64_STANDARD.decode(data).ok());
         Ok(Access {
             server: format!("https://{host}"),
-            ca: ca.ok_or_else(|| not_yet("certificate authority"))?,
+            ca: ca.ok_or_else(|| not_yet("CA certificate"))?,
             token: self.google.token().await?,
         })
     }
 }
 
-/// Whether an operation is about this cluster, or a pool of it.
+/// Returns whether a GKE operation targets the cluster `name` or one of its node pools.
 fn concerns(operation: &Value, name: &str) -> bool {
     let target = operation["targetLink"].as_str().unwrap_or_default();
     let mut parts = target.split('/').skip_while(|part| *part != "clusters");
     parts.nth(1) == Some(name)
 }
 
-/// Whether an operation that runs is of the kind that one of ours starts. GKE runs one at a time on a cluster.
+/// Returns whether a running GKE operation is of the type that `operation` starts. GKE runs one at a time per cluster.
 fn is_of_kind(running: &Value, operation: &Operation) -> bool {
     let kind = running["operationType"].as_str().unwrap_or_default();
     let target = running["targetLink"].as_str().unwrap_or_default();
@@ -227,14 +227,14 @@ fn is_of_kind(running: &Value, operation: &Operation) -> bool {
         Operation::DeleteCluster => kind == "DELETE_CLUSTER",
         Operation::CreatePool { .. } => kind == "CREATE_NODE_POOL" && is_of_pool,
         Operation::DeletePool { .. } => kind == "DELETE_NODE_POOL" && is_of_pool,
-        // What an update asks for is not told: one that runs may be another's, and is waited for as such.
+        // GKE does not report an update's parameters. A running one may be another client's, so the controller waits for it.
         Operation::Upgrade { .. }
         | Operation::UpdateCluster { .. }
         | Operation::UpdatePool { .. } => false,
     }
 }
 
-/// From an operation's document.
+/// Converts the status of a GKE operation to its progress.
 fn of_operation(operation: &Value) -> Progress {
     if operation["status"] != "DONE" {
         return Progress::Running(None);
@@ -248,7 +248,7 @@ fn of_operation(operation: &Value) -> Progress {
     }
 }
 
-/// Whether something runs, as the states say.
+/// Derives the cluster's activity from the status of the cluster and its node pools.
 fn activity(cluster: &Value) -> Activity {
     match cluster["status"].as_str().unwrap_or_default() {
         "RUNNING" | "DEGRADED" => {}
@@ -268,7 +268,7 @@ fn activity(cluster: &Value) -> Activity {
     })
 }
 
-/// What is wrong, in GKE's words.
+/// Returns the conditions that GKE reports on the cluster and its node pools, as messages.
 fn problems(cluster: &Value) -> Vec<String> {
     let of = |thing: &Value, what: String| {
         let list = thing["conditions"].as_array().cloned().unwrap_or_default();

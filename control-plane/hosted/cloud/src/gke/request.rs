@@ -1,4 +1,4 @@
-//! What operations send. A call that replaces a whole object gets all of it: what is left out there would go.
+//! Builds the GKE request for each operation. A call that replaces an object sends all its fields, as GKE clears omitted ones.
 
 use evenkeel_hosted::{merge, operation::Operation, provider::CloudError};
 use evenkeel_shared::hosted::Provider;
@@ -11,23 +11,23 @@ use crate::{
     transport::Call,
 };
 
-/// What requests are made from.
+/// The cluster's identity and observed state, from which requests are built.
 #[derive(Clone, Copy, Debug)]
 pub struct From<'a> {
-    /// `/v1/projects/p/locations/l`
+    /// The path of the cluster's location: `/v1/projects/p/locations/l`.
     pub parent: &'a str,
     /// The cluster's name.
     pub name: &'a str,
-    /// The cluster as it was seen, in the shape of the config; null: there is none.
+    /// The observed cluster in the shape of the config, or null if the cluster does not exist.
     pub upstream: &'a Value,
-    /// GKE's own document; null: there is none.
+    /// The cluster object as GKE returned it, or null if the cluster does not exist.
     pub raw: &'a Value,
 }
 
-/// The request of an operation.
+/// Builds the request for an operation.
 pub fn call(from: From<'_>, operation: &Operation) -> Result<Call, CloudError> {
     let cluster = format!("{}/clusters/{}", from.parent, from.name);
-    // The config's shape of what is to be there when it is done.
+    // The expected state after the operation, in the shape of the config.
     let after = merge::settle(Provider::Gke, from.upstream, operation);
     match operation {
         Operation::CreateCluster { config } => {
@@ -62,8 +62,12 @@ pub fn call(from: From<'_>, operation: &Operation) -> Result<Call, CloudError> {
         Operation::UpdatePool { name, call, .. } => {
             let pools = after["nodePools"].as_array().into_iter().flatten();
             let after = pools.clone().find(|pool| pool["name"] == **name);
-            let after = after
-                .ok_or_else(|| invalid(&format!("nodePools[{name}]"), "there is no such pool"))?;
+            let after = after.ok_or_else(|| {
+                invalid(
+                    &format!("nodePools[{name}]"),
+                    "the node pool does not exist",
+                )
+            })?;
             of_pool(
                 from,
                 &format!("{cluster}/nodePools/{name}"),
@@ -94,7 +98,7 @@ fn delete(action: &'static str, path: String) -> Call {
     }
 }
 
-/// An update of the cluster, on the condition that nobody else made one.
+/// Builds a cluster update that is conditional on the observed etag.
 fn update(from: From<'_>, cluster: &str, mut update: Value) -> Call {
     if !from.raw["etag"].is_null() {
         update["etag"] = from.raw["etag"].clone();
@@ -138,7 +142,7 @@ fn of_cluster(
             update(json!({"desiredAddonsConfig": addons}))
         }
         "observability" => {
-            // To name a service again takes back what somebody chose of its parts.
+            // Send only the services that change, because setting a service resets the user's choice of its components.
             let mut body = json!({});
             for (field, kind, member) in [
                 ("loggingService", "logging", "desiredLoggingService"),
@@ -186,7 +190,7 @@ fn of_cluster(
             if let Some(window) = window.as_object_mut() {
                 window.remove("dailyMaintenanceWindow");
                 if !start.is_empty() {
-                    // One kind of window excludes the other.
+                    // A daily window and a recurring window are mutually exclusive.
                     window.remove("recurringWindow");
                     window.insert("dailyMaintenanceWindow".into(), json!({"startTime": start}));
                 }
@@ -285,7 +289,7 @@ fn of_pool(
     }
 }
 
-/// What changes of an object, put over all that GKE has of it.
+/// Applies the fields that differ between `before` and `after` to the full object that GKE returned.
 fn over(raw: &Value, before: &Value, after: &Value) -> Value {
     let mut whole = or(raw, json!({}));
     let members = after.as_object().into_iter().flatten();
@@ -295,7 +299,7 @@ fn over(raw: &Value, before: &Value, after: &Value) -> Value {
     whole
 }
 
-/// Bounds for each zone and bounds for all of them together exclude each other: those that are modelled win.
+/// Removes the total autoscaling bounds if the per-zone bounds, which the config models, are set. GKE accepts only one kind.
 fn bounded(mut scaling: Value) -> Value {
     let most = scaling["maxNodeCount"].as_i64().unwrap_or_default();
     if most > 0
@@ -306,7 +310,7 @@ fn bounded(mut scaling: Value) -> Value {
     scaling
 }
 
-/// A service of logs or metrics; empty is Kubernetes' own.
+/// Returns the name of a logging or monitoring service. An empty value means GKE's default for Kubernetes.
 fn service(value: &Value, kind: &str) -> Value {
     match value.as_str() {
         None | Some("") => format!("{kind}.googleapis.com/kubernetes").into(),
@@ -314,7 +318,7 @@ fn service(value: &Value, kind: &str) -> Value {
     }
 }
 
-/// Who reaches the API server: members of GKE's document that are not modelled are kept.
+/// Builds the authorized networks config, and preserves the fields that the HostedCluster config does not model.
 fn networks(raw: &Value, after: &Value) -> Value {
     let mut networks = or(raw, json!({}));
     let enabled = after["enabled"] == true;
@@ -393,12 +397,18 @@ fn create(name: &str, config: &Value) -> Result<Value, CloudError> {
         .unwrap_or_default();
     if config["autopilotConfig"]["enabled"] == true {
         if !pools.is_empty() {
-            return Err(invalid("nodePools", "an Autopilot cluster makes its own"));
+            return Err(invalid(
+                "nodePools",
+                "must be empty for an Autopilot cluster, where GKE manages the node pools",
+            ));
         }
         cluster["autopilot"] = json!({"enabled": true});
     } else {
         if pools.is_empty() {
-            return Err(invalid("nodePools", "a new cluster needs at least one"));
+            return Err(invalid(
+                "nodePools",
+                "a new cluster needs at least one node pool",
+            ));
         }
         let pools = pools
             .iter()
@@ -408,7 +418,7 @@ fn create(name: &str, config: &Value) -> Result<Value, CloudError> {
     Ok(cluster)
 }
 
-/// The region of a config's place: a zone is a region with a letter.
+/// Returns the config's region. For a zonal cluster this is the zone name without its last part.
 fn region(config: &Value) -> &str {
     if let Some(region) = config["region"]
         .as_str()
@@ -420,7 +430,7 @@ fn region(config: &Value) -> &str {
     zone.rsplit_once('-').map_or(zone, |(region, _)| region)
 }
 
-/// A pool out of its config; what is left out is GKE's to choose.
+/// Builds a node pool from its config. GKE chooses a default for each field that the config omits.
 fn pool(name: &str, config: &Value) -> Value {
     let mut pool = json!({"name": name});
     for field in [

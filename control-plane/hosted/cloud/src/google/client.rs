@@ -1,4 +1,4 @@
-//! Requests to Google: with a token, sent, tried again, and what was answered.
+//! The Google API client: adds a token to each request, sends it with retries, and decodes the response.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,17 +16,17 @@ use crate::{
     unmade,
 };
 
-/// How long a request may take with all its attempts.
+/// The timeout of one request, including all retries.
 const DEADLINE: Duration = Duration::from_mins(1);
-/// Requests of one account in a second, and at once.
+/// The rate limit for one account: requests per second, and burst size.
 const PER_SECOND: u32 = 8;
 const BURST: u32 = 20;
-/// Where the API is.
+/// The default endpoint of the GKE API.
 const CONTAINER: &str = "https://container.googleapis.com";
-/// The variable that Google's own tool goes by to reach it elsewhere.
+/// The variable that overrides the endpoint, as it does for `gcloud`.
 const OVERRIDE: &str = "CLOUDSDK_API_ENDPOINT_OVERRIDES_CONTAINER";
 
-/// Google's container API, as one credential sees it. Clones share it.
+/// The GKE API client for one credential. Clones share the cached token and the rate limit.
 #[derive(Clone, Debug)]
 pub struct Google {
     http: Http,
@@ -38,7 +38,7 @@ pub struct Google {
 }
 
 impl Google {
-    /// For one credential.
+    /// Creates a client for one credential.
     pub fn new(
         http: Http,
         surroundings: &Surroundings,
@@ -52,7 +52,7 @@ impl Google {
         let scheme = url.parse::<http::Uri>().ok();
         let scheme = scheme.as_ref().and_then(http::Uri::scheme_str);
         if !matches!(scheme, Some("http" | "https")) {
-            return Err(invalid(OVERRIDE, "is no URL like https://host"));
+            return Err(invalid(OVERRIDE, "must be a URL such as https://host"));
         }
         Ok(Self {
             http,
@@ -64,7 +64,7 @@ impl Google {
         })
     }
 
-    /// A token that is good now.
+    /// Returns a valid access token.
     pub async fn token(&self) -> Result<String, CloudError> {
         let way = Way {
             http: &self.http,
@@ -74,7 +74,7 @@ impl Google {
         self.credential.token(&way).await
     }
 
-    /// A request; the answer's document. Where a token is refused that was kept, a new one tells whether the credential is.
+    /// Sends a request and returns the JSON response. If Google rejects a cached token, retries once with a fresh one.
     pub async fn send(&self, call: &Call) -> Result<Value, CloudError> {
         let is_kept = self.credential.has_token();
         match self.asked(call).await {
@@ -91,7 +91,7 @@ impl Google {
         self.pace.wait().await;
         let body = call.body.as_ref().map(Value::to_string).unwrap_or_default();
         let mut value = header::HeaderValue::from_str(&format!("Bearer {token}"))
-            .map_err(|_| crate::unusable("the token", "is none of HTTP"))?;
+            .map_err(|_| crate::unusable("access token", "is not a valid HTTP header value"))?;
         value.set_sensitive(true);
         let mut request = Request::builder()
             .method(call.method.clone())

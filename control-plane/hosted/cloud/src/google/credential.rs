@@ -1,4 +1,4 @@
-//! Who asks Google, with the token that it gave last.
+//! Fetches and caches Google access tokens.
 
 use aws_lc_rs::{rand::SystemRandom, rsa::KeyPair, signature::RSA_PKCS1_SHA256};
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
@@ -23,19 +23,19 @@ use crate::{
     unusable,
 };
 
-/// What a token may be used for.
+/// The OAuth scope of the tokens.
 pub(super) const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
-/// How long a token is asked for.
+/// The lifetime of a signed JWT assertion.
 const LASTS: SignedDuration = SignedDuration::from_hours(1);
 
-/// What asking for a token needs beside the credential.
+/// The parts of the client that a token request needs.
 pub(super) struct Way<'a> {
     pub http: &'a Http,
     pub budget: &'a Budget,
     pub redactor: &'a Redactor,
 }
 
-/// A source with the token that it gave last.
+/// A credential source and its cached access token.
 pub struct Credential {
     source: Source,
     clock: Clock,
@@ -51,7 +51,7 @@ impl std::fmt::Debug for Credential {
 }
 
 impl Credential {
-    /// Nothing is fetched before the first request.
+    /// Creates a credential. A token is not fetched until the first request.
     pub fn new(source: Source, clock: Clock) -> Self {
         Self {
             source,
@@ -60,19 +60,19 @@ impl Credential {
         }
     }
 
-    /// Whether a token is kept.
+    /// Returns whether a valid token is cached.
     pub(super) fn has_token(&self) -> bool {
         let now = (self.clock)();
         let last = self.last.lock();
         last.as_ref().is_some_and(|last| last.good(now).is_some())
     }
 
-    /// The token may have been taken back: the next one is new.
+    /// Drops the cached token, because it may have been revoked.
     pub(super) fn forget_token(&self) {
         *self.last.lock() = None;
     }
 
-    /// A token that is good now. Two that ask at once may both fetch one.
+    /// Returns a valid token, from the cache if possible. Concurrent callers may each fetch one.
     pub(super) async fn token(&self, way: &Way<'_>) -> Result<String, CloudError> {
         let now = (self.clock)();
         if let Some(token) = self.last.lock().as_ref().and_then(|last| last.good(now)) {
@@ -116,16 +116,22 @@ async fn given(way: &Way<'_>, source: &Source, now: Timestamp) -> Result<Token, 
                 .body(Bytes::new())
         }
         Source::External(external) => return external::token(way, external, now).await,
-        // One file does not name another.
-        Source::File { .. } => return Err(unusable(KEY, "is no key")),
+        // A credentials file cannot refer to another credentials file.
+        Source::File { .. } => {
+            return Err(unusable(
+                KEY,
+                "is not a service account key or an external account config",
+            ));
+        }
     };
-    let request = request.map_err(|_| unusable("the token", "cannot be asked for"))?;
+    let request =
+        request.map_err(|_| unusable("access token", "failed to build the token request"))?;
     oauth::ask(way.http, way.budget, way.redactor, &request, now).await
 }
 
-/// A signed statement of who we are (RFC 7523). It is for Google, wherever it is sent.
+/// Signs a JWT assertion for a service account (RFC 7523). Its audience is Google's token URL even if that is overridden.
 fn assertion(email: &str, id: &str, key: &Secret, now: Timestamp) -> Result<String, CloudError> {
-    let wrong = || unusable(KEY, "private_key: is no RSA key in PKCS #8");
+    let wrong = || unusable(KEY, "private_key: is not an RSA key in PKCS #8 format");
     let der = PrivatePkcs8KeyDer::from_pem_slice(key.expose().as_bytes()).map_err(|_| wrong())?;
     let pair = KeyPair::from_pkcs8(der.secret_pkcs8_der()).map_err(|_| wrong())?;
     let end = now.checked_add(LASTS).unwrap_or(now);

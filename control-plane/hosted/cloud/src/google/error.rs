@@ -1,11 +1,11 @@
-//! Google's refusals, told apart by their codes.
+//! Classifies Google error responses by their error codes.
 
 use evenkeel_hosted::provider::{Class, CloudError};
 use serde_json::Value;
 
 use crate::transport::{Answer, Kind, Redactor};
 
-/// The error of an answer that is none of the good ones. `permission` is what the request needs.
+/// Converts an error response to a [`CloudError`]. `permission` is the IAM permission that the request needs.
 pub(super) fn error(
     answer: &Answer,
     kind: Kind,
@@ -35,7 +35,7 @@ pub(super) fn error(
         ("NOT_FOUND", _) => Class::NotFound,
         ("ALREADY_EXISTS", _) => Class::Exists,
         ("ABORTED", _) => Class::Stale,
-        // What runs excludes it; where the request has a fingerprint, that is what did not hold.
+        // A conflicting operation is running. If the request has a fingerprint, the caller treats this as a stale one.
         ("FAILED_PRECONDITION", _) => Class::Busy,
         ("INVALID_ARGUMENT" | "OUT_OF_RANGE" | "UNIMPLEMENTED", _) => Class::Invalid,
         ("UNAVAILABLE", _) => Class::Unavailable,

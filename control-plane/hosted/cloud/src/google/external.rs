@@ -1,5 +1,5 @@
-//! Tokens for somebody whom another directory knows: its token is exchanged for one of Google's, and that, where a service
-//! account is to be acted as, for the account's.
+//! Workload identity federation: exchanges an external identity provider's token for a Google token and, if a service account
+//! is impersonated, exchanges that for the service account's token.
 
 use bytes::Bytes;
 use evenkeel_hosted::provider::CloudError;
@@ -13,10 +13,10 @@ use super::{
 };
 use crate::{aws::encode, oauth, oauth::Token, unreadable, unusable};
 
-/// The largest token in a file, in bytes.
+/// The maximum size of a subject token, in bytes.
 const LARGEST: usize = 64 << 10;
 
-/// What is wrong with the other directory's token.
+/// Returns an error about the subject token in `credential_source`.
 fn unread(why: &str) -> CloudError {
     unusable("credential_source", why)
 }
@@ -46,7 +46,8 @@ pub(super) async fn token(
     let request = Request::post(&external.url)
         .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
         .body(Bytes::from(form.join("&")));
-    let request = request.map_err(|_| unusable("the token", "cannot be asked for"))?;
+    let request =
+        request.map_err(|_| unusable("access token", "failed to build the token request"))?;
     let token = oauth::ask(way.http, way.budget, way.redactor, &request, now).await?;
     match &external.account {
         None => Ok(token),
@@ -63,7 +64,7 @@ async fn subject(way: &Way<'_>, subject: &Subject) -> Result<String, CloudError>
         Place::Azure(url) => {
             let request = Request::get(url).header("metadata", "true");
             let request = request.body(Bytes::new());
-            let request = request.map_err(|_| unread("is no URL"))?;
+            let request = request.map_err(|_| unread("url is not a valid URL"))?;
             let document = oauth::document(way.http, way.budget, way.redactor, &request).await?;
             document.to_string()
         }
@@ -79,7 +80,7 @@ async fn subject(way: &Way<'_>, subject: &Subject) -> Result<String, CloudError>
         }
     };
     if text.is_empty() || text.len() > LARGEST {
-        return Err(unread("holds no token"));
+        return Err(unread("the subject token is empty or too large"));
     }
     Ok(text)
 }
@@ -92,13 +93,14 @@ async fn as_account(
 ) -> Result<Token, CloudError> {
     let body = json!({"scope": [SCOPE], "lifetime": "3600s"}).to_string();
     let mut value = header::HeaderValue::from_str(&format!("Bearer {token}"))
-        .map_err(|_| unusable("the token", "is none of HTTP"))?;
+        .map_err(|_| unusable("access token", "is not a valid HTTP header value"))?;
     value.set_sensitive(true);
     let request = Request::post(url)
         .header(header::AUTHORIZATION, value)
         .header(header::CONTENT_TYPE, "application/json")
         .body(Bytes::from(body));
-    let request = request.map_err(|_| unusable("the token", "cannot be asked for"))?;
+    let request =
+        request.map_err(|_| unusable("access token", "failed to build the token request"))?;
     let document = oauth::document(way.http, way.budget, way.redactor, &request).await?;
     let text = document["accessToken"]
         .as_str()
@@ -106,7 +108,7 @@ async fn as_account(
     let end = document["expireTime"].as_str();
     let end = end.and_then(|end| end.parse::<Timestamp>().ok());
     let (Some(text), Some(end)) = (text, end) else {
-        return Err(unreadable("no token in it"));
+        return Err(unreadable("accessToken or expireTime is missing"));
     };
     way.redactor.learn(text);
     Ok(Token::new(text, end, now))

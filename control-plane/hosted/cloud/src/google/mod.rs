@@ -1,4 +1,4 @@
-//! What Google's services have in common: tokens, errors, requests.
+//! Code shared by all Google services: credentials, errors and the API client.
 
 mod client;
 pub mod credential;

@@ -1,7 +1,7 @@
-//! Where credentials come from.
+//! Selects the source of Google credentials from a Secret or from the environment.
 //!
-//! A key is somebody's JSON: nothing is asked but Google's own services and the metadata service of Azure's machines, no
-//! program is run, and files are read only where tokens are put for that.
+//! The JSON in a Secret is untrusted. It may point only to Google's own services and the Azure instance metadata service, it
+//! cannot run a program, and it may name files only under `/var/run/secrets/`.
 
 use std::{
     collections::BTreeMap,
@@ -13,50 +13,50 @@ use serde_json::Value;
 
 use crate::{env::Surroundings, transport::Secret, unusable};
 
-/// Rancher's key in the Secret.
+/// The key in the Secret's data, which is the same as Rancher's.
 pub(super) const KEY: &str = "googlecredentialConfig-authEncodedJson";
-/// Where keys are exchanged for tokens.
+/// The OAuth endpoint that exchanges a signed assertion for an access token.
 pub(super) const TOKENS: &str = "https://oauth2.googleapis.com/token";
-/// Where tokens of others are exchanged.
+/// The Security Token Service, which exchanges external tokens.
 const EXCHANGE: &str = "https://sts.googleapis.com";
-/// Where tokens of service accounts are given to those who may act as them.
+/// The IAM Credentials API, which issues tokens for impersonated service accounts.
 const ACCOUNTS: &str = "https://iamcredentials.googleapis.com";
-/// Where machines of Azure's are told who they are.
+/// The token URL of the Azure instance metadata service.
 const AZURE: &str = "http://169.254.169.254/metadata/identity/oauth2/token?";
-/// Where tokens are put for programs.
+/// The directory where service account tokens are mounted into pods.
 const MOUNTED: &str = "/var/run/secrets/";
 
-/// A form of credential.
+/// A source of Google credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
     /// A service account's key.
     Key {
-        /// `name@project.iam.gserviceaccount.com`
+        /// The service account's email: `name@project.iam.gserviceaccount.com`.
         email: String,
         /// The key's id.
         id: String,
-        /// PEM of a PKCS #8 key.
+        /// The private key, as PKCS #8 in PEM.
         key: Secret,
-        /// Where it is exchanged.
+        /// The token endpoint.
         url: String,
     },
-    /// Somebody whom another directory knows (workload identity federation).
+    /// An external account (workload identity federation).
     External(External),
-    /// A file with one of these, which is read each time.
+    /// A file that holds a key or an external account config. It is read again for each refresh.
     File {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// Where Google is.
+        /// The endpoints that issue tokens.
         places: Places,
     },
-    /// The metadata server of the machine or pod.
+    /// The metadata server of the VM or pod.
     Machine {
-        /// `http://metadata.google.internal`
+        /// The server's URL, by default `http://metadata.google.internal`.
         url: String,
     },
 }
 
-/// Google's services that give tokens, and what moves them elsewhere.
+/// The endpoints of the Google services that issue tokens, after overrides.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Places {
     tokens: String,
@@ -65,7 +65,7 @@ pub struct Places {
 }
 
 impl Places {
-    /// By the variables of Google's own tool.
+    /// Resolves the endpoints with the same override variables as `gcloud`.
     fn new(surroundings: &Surroundings) -> Self {
         let place = |name: &str, own: &str| {
             let place = surroundings.get(name).unwrap_or(own);
@@ -79,41 +79,41 @@ impl Places {
     }
 }
 
-/// Somebody whom another directory knows.
+/// The config of an external account (workload identity federation).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct External {
-    /// `//iam.googleapis.com/projects/1/locations/global/workloadIdentityPools/pool/providers/provider`
+    /// The identity provider: `//iam.googleapis.com/projects/1/locations/global/workloadIdentityPools/pool/providers/provider`.
     pub audience: String,
-    /// `urn:ietf:params:oauth:token-type:jwt`
+    /// The subject token type, such as `urn:ietf:params:oauth:token-type:jwt`.
     pub kind: String,
-    /// Where the other directory's token is.
+    /// The source of the subject token.
     pub subject: Subject,
-    /// Where it is exchanged.
+    /// The URL of the token exchange.
     pub url: String,
-    /// Where the token of the service account is that is acted as, if there is one.
+    /// The impersonation URL, if a service account is impersonated.
     pub account: Option<String>,
 }
 
-/// Where the token of another directory is.
+/// The source of the external identity provider's token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subject {
-    /// The place.
+    /// The file or URL that the token is read from.
     pub place: Place,
-    /// The member that holds it, where the place holds JSON.
+    /// The field that holds the token, if the content is JSON.
     pub field: Option<String>,
 }
 
-/// A file, or a metadata service.
+/// The file or URL that a subject token is read from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// A file, which is read each time.
+    /// A file, which is read again for each refresh.
     File(PathBuf),
-    /// A URL of Azure's metadata service.
+    /// A URL of the Azure instance metadata service.
     Azure(String),
 }
 
 impl Source {
-    /// From a Secret's data; without one, from the surroundings: `GOOGLE_APPLICATION_CREDENTIALS`, or the metadata server.
+    /// Reads the source from a Secret. Without a Secret, uses `GOOGLE_APPLICATION_CREDENTIALS` or else the metadata server.
     pub fn new(
         secret: Option<&BTreeMap<String, Vec<u8>>>,
         surroundings: &Surroundings,
@@ -133,18 +133,22 @@ impl Source {
         let url = format!("http://{host}");
         let is_host = url.parse::<http::Uri>().is_ok_and(|uri| uri.path() == "/");
         if !is_host {
-            return Err(unusable("GCE_METADATA_HOST", "is no host"));
+            return Err(unusable("GCE_METADATA_HOST", "is not a valid host name"));
         }
         Ok(Self::Machine { url })
     }
 
-    /// Out of the JSON that Google gives out. `is_ours`: whoever runs this process chose it, and may name any file.
+    /// Parses a Google credentials JSON. If `is_trusted`, the control plane's operator supplied it and it may name any file.
     pub(super) fn read(json: &[u8], places: &Places, is_ours: bool) -> Result<Self, CloudError> {
-        let key = serde_json::from_slice::<Value>(json).map_err(|_| unusable(KEY, "is no JSON"))?;
+        let key = serde_json::from_slice::<Value>(json)
+            .map_err(|_| unusable(KEY, "is not valid JSON"))?;
         match &*text(&key, "type")? {
             "service_account" => {
                 if key["token_uri"].as_str().is_some_and(|url| url != TOKENS) {
-                    return Err(unusable(KEY, "token_uri: is not Google's"));
+                    return Err(unusable(
+                        KEY,
+                        "token_uri: is not the expected Google endpoint",
+                    ));
                 }
                 Ok(Self::Key {
                     email: text(&key, "client_email")?,
@@ -155,7 +159,7 @@ impl Source {
             }
             "external_account" => external(&key, places, is_ours).map(Self::External),
             _ => {
-                let why = "type: only service_account and external_account are known";
+                let why = "type: only service_account and external_account are supported";
                 Err(unusable(KEY, why))
             }
         }
@@ -172,14 +176,20 @@ fn text(key: &Value, field: &str) -> Result<String, CloudError> {
 fn external(key: &Value, places: &Places, is_ours: bool) -> Result<External, CloudError> {
     const TOKEN: &str = "/v1/token";
     if text(key, "token_url")?.strip_prefix(EXCHANGE) != Some(TOKEN) {
-        return Err(unusable(KEY, "token_url: is not Google's"));
+        return Err(unusable(
+            KEY,
+            "token_url: is not the expected Google endpoint",
+        ));
     }
     let account = match key["service_account_impersonation_url"].as_str() {
         None | Some("") => None,
         Some(url) => {
             let path = url.strip_prefix(ACCOUNTS).filter(|path| is_account(path));
             let path = path.ok_or_else(|| {
-                unusable(KEY, "service_account_impersonation_url: is not Google's")
+                unusable(
+                    KEY,
+                    "service_account_impersonation_url: is not the expected Google endpoint",
+                )
             })?;
             Some(format!("{}{path}", places.accounts))
         }
@@ -196,7 +206,7 @@ fn external(key: &Value, places: &Places, is_ours: bool) -> Result<External, Clo
             Place::Azure(url.to_owned())
         }
         (None, _) => {
-            let why = "credential_source: only a file and Azure's metadata service are known";
+            let why = "credential_source: only a file and Azure's metadata service are supported";
             return Err(unusable(KEY, why));
         }
     };
@@ -214,7 +224,7 @@ fn external(key: &Value, places: &Places, is_ours: bool) -> Result<External, Clo
     })
 }
 
-/// `/v1/projects/-/serviceAccounts/EMAIL:generateAccessToken`
+/// Returns whether `path` has the form `/v1/projects/-/serviceAccounts/EMAIL:generateAccessToken`.
 fn is_account(path: &str) -> bool {
     let email = path.strip_prefix("/v1/projects/-/serviceAccounts/");
     let email = email.and_then(|rest| rest.strip_suffix(":generateAccessToken"));
@@ -262,7 +272,7 @@ mod tests {
             (
                 Some(key("https://evil.example/token")),
                 "",
-                "token_uri: is not Google's",
+                "token_uri: is not the expected Google endpoint",
             ),
             (
                 Some(json!({"type": "service_account"}).to_string()),
@@ -272,9 +282,9 @@ mod tests {
             (
                 Some(json!({"type": "authorized_user"}).to_string()),
                 "",
-                "only service_account and external_account are known",
+                "only service_account and external_account are supported",
             ),
-            (Some("no json".into()), "", "is no JSON"),
+            (Some("no json".into()), "", "is not valid JSON"),
             (
                 Some(external(&json!({}))),
                 "",
@@ -292,21 +302,21 @@ mod tests {
                     &json!({"service_account_impersonation_url": account.replace(".com:", ".com/../x:")}),
                 )),
                 "",
-                "is not Google's",
+                "is not the expected Google endpoint",
             ),
             (
                 Some(external(
                     &json!({"service_account_impersonation_url": "https://evil.example/"}),
                 )),
                 "",
-                "is not Google's",
+                "is not the expected Google endpoint",
             ),
             (
                 Some(external(
                     &json!({"token_url": "https://sts.googleapis.com.evil.example/v1/token"}),
                 )),
                 "",
-                "token_url: is not Google's",
+                "token_url: is not the expected Google endpoint",
             ),
             (
                 Some(external(
@@ -327,14 +337,14 @@ mod tests {
                     &json!({"credential_source": {"executable": {"command": "rm -r /"}}}),
                 )),
                 "",
-                "only a file and Azure's metadata service are known",
+                "only a file and Azure's metadata service are supported",
             ),
             (
                 Some(external(
                     &json!({"credential_source": {"url": "http://169.254.169.254/latest/meta-data"}}),
                 )),
                 "",
-                "only a file and Azure's metadata service are known",
+                "only a file and Azure's metadata service are supported",
             ),
             (
                 Some(external(

@@ -1,4 +1,4 @@
-//! What a call of a REST API is, whoever's it is.
+//! A REST API call, independent of the cloud provider.
 
 use evenkeel_hosted::provider::{Class, CloudError};
 use http::Method;
@@ -7,22 +7,22 @@ use serde_json::Value;
 use super::{Answer, Kind};
 use crate::unreadable;
 
-/// A call, before anybody knows where it goes and who signs it.
+/// A REST API call before the client has added the endpoint and authentication.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Call {
-    /// What it does, in the cloud's own word: AWS' action (`DescribeCluster`); Google's permission without the API before
-    /// it (`clusters.get`).
+    /// The provider's name for the call: an AWS action (`DescribeCluster`), an Azure permission, or a Google permission without
+    /// its API prefix (`clusters.get`).
     pub action: &'static str,
-    /// The method.
+    /// The HTTP method.
     pub method: Method,
-    /// Path and query, encoded.
+    /// The percent-encoded path and query.
     pub path: String,
-    /// The body, when there is one.
+    /// The JSON body, if any.
     pub body: Option<Value>,
 }
 
 impl Call {
-    /// One that reads.
+    /// Creates a GET call.
     pub fn get(action: &'static str, path: String) -> Self {
         Self {
             action,
@@ -32,7 +32,7 @@ impl Call {
         }
     }
 
-    /// Whether it changes something.
+    /// Returns whether the call is a read or a write.
     pub fn kind(&self) -> Kind {
         if self.method == Method::GET {
             Kind::Read
@@ -41,16 +41,16 @@ impl Call {
         }
     }
 
-    /// The document of its answer, null when that is empty. One that cannot be read leaves open what a write has done.
+    /// Parses the JSON response, which is null if empty. If the response to a write is malformed, the write's outcome is unknown.
     pub fn document(&self, answer: &Answer) -> Result<Value, CloudError> {
         if answer.body.is_empty() {
             return Ok(Value::Null);
         }
         serde_json::from_slice(&answer.body).map_err(|_| match self.kind() {
-            Kind::Read => unreadable("no JSON"),
+            Kind::Read => unreadable("the body is not valid JSON"),
             Kind::Write => CloudError {
                 class: Class::Unanswered,
-                ..unreadable("no JSON")
+                ..unreadable("the body is not valid JSON")
             },
         })
     }

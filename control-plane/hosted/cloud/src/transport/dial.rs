@@ -1,4 +1,4 @@
-//! A connection to a cloud: straight or through the proxy, with TLS where the URL says so.
+//! Opens connections to cloud APIs, directly or through the proxy, with TLS for `https` URLs.
 
 use std::{
     task::{Context, Poll},
@@ -17,7 +17,7 @@ use tower::Service;
 
 use super::{Proxy, Trust};
 
-/// Connects to a URL.
+/// The connector of the HTTP client, which adds TLS to the TCP connection.
 pub(super) type Connector = HttpsConnector<Dial>;
 
 type Refusal = Box<dyn std::error::Error + Send + Sync>;
@@ -38,7 +38,7 @@ pub(super) fn connector(trust: &Trust, proxy: Option<&Proxy>, patience: Duration
         .wrap_connector(dial)
 }
 
-/// Connects without TLS.
+/// Opens a TCP connection, directly or through a CONNECT tunnel.
 #[derive(Clone, Debug)]
 pub(super) struct Dial {
     direct: HttpConnector,
@@ -76,7 +76,7 @@ impl Service<Uri> for Dial {
             };
             tokio::time::timeout(patience, connect)
                 .await
-                .unwrap_or_else(|_| Err(format!("no connection within {patience:?}").into()))
+                .unwrap_or_else(|_| Err(format!("timed out after {patience:?}").into()))
         })
     }
 }

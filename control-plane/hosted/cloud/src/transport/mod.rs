@@ -1,5 +1,5 @@
-//! One way out to every cloud: deadlines, proxy, roots of trust, the size of answers, retries, pace and redaction. It
-//! knows no cloud.
+//! The HTTP transport for all cloud APIs: timeouts, proxy, trusted CAs, response size limits, retries, rate limiting and
+//! redaction of secrets. It has no provider-specific code.
 
 pub(crate) mod call;
 mod dial;
@@ -30,19 +30,19 @@ pub use self::{
     trust::{Trust, TrustError},
 };
 
-/// How long a connection may take to be there.
+/// The timeout for opening a TCP connection.
 const CONNECT: Duration = Duration::from_secs(10);
-/// How long a connection may lie idle before it is closed.
+/// An idle connection is closed after this long.
 const IDLE: Duration = Duration::from_mins(1);
-/// Idle connections to one host that are kept.
+/// The maximum number of idle connections per host.
 const IDLE_CONNECTIONS: usize = 2;
 
-/// Limits of one attempt.
+/// The limits of one request attempt.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// From the first byte of the request to the last of the answer.
+    /// The timeout of the attempt, until the last byte of the response.
     pub attempt: Duration,
-    /// Bytes of an answer's body.
+    /// The maximum size of the response body, in bytes.
     pub body: usize,
 }
 
@@ -55,7 +55,7 @@ impl Default for Limits {
     }
 }
 
-/// An HTTP client for one credential. Its connections are its own.
+/// An HTTP client for one credential, with its own connection pool.
 #[derive(Clone)]
 pub struct Http {
     client: Client<Connector, Full<Bytes>>,
@@ -70,10 +70,10 @@ impl fmt::Debug for Http {
     }
 }
 
-/// An answer, read to its end.
+/// An HTTP response with its complete body.
 #[derive(Clone, Debug)]
 pub struct Answer {
-    /// The status.
+    /// The status code.
     pub status: StatusCode,
     /// The headers.
     pub headers: HeaderMap,
@@ -82,38 +82,38 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// A header's value, empty when it is not there or is no text.
+    /// Returns a header's value, or an empty string if it is missing or not ASCII.
     pub fn header(&self, name: &str) -> &str {
         let value = self.headers.get(name).and_then(|value| value.to_str().ok());
         value.unwrap_or_default()
     }
 
-    /// `Retry-After` in seconds, at most a day. A date is not understood and counts as absent: no cloud sends one.
+    /// Returns the `Retry-After` delay, capped at one day. Ignores the date format, which none of the clouds sends.
     pub fn retry_after(&self) -> Option<Duration> {
         let seconds = self.header("retry-after").trim().parse::<u64>().ok()?;
         Some(Duration::from_secs(seconds.min(24 * 60 * 60)))
     }
 }
 
-/// Why there is no answer.
+/// The reason why a request produced no response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// No connection: the request was not sent.
-    #[error("no connection: {0}")]
+    /// The connection could not be opened, so the request was not sent.
+    #[error("failed to connect: {0}")]
     Unreached(String),
-    /// The deadline passed.
-    #[error("no answer within {0:?}")]
+    /// The request timed out.
+    #[error("no response within {0:?}")]
     Late(Duration),
-    /// The connection broke.
-    #[error("the connection broke: {0}")]
+    /// The connection failed after it had been opened.
+    #[error("the connection failed during the request: {0}")]
     Broken(String),
-    /// The answer is larger than allowed.
-    #[error("the answer is larger than {0} bytes")]
+    /// The response body exceeds the size limit.
+    #[error("the response is larger than {0} bytes")]
     TooLarge(usize),
 }
 
 impl Failure {
-    /// What the loop is told. A request that changes something and was sent may have been carried out.
+    /// Converts this error to a [`CloudError`]. A write that was sent may have been applied, so its outcome is unknown.
     pub fn told(&self, kind: Kind) -> CloudError {
         let code = match self {
             Self::Unreached(_) => "connect",
@@ -135,7 +135,7 @@ impl Failure {
 }
 
 impl Http {
-    /// A client with connections of its own.
+    /// Creates a client with its own connection pool.
     pub fn new(trust: &Trust, proxy: Option<&Proxy>, limits: Limits) -> Self {
         let client = Client::builder(TokioExecutor::new())
             .pool_idle_timeout(IDLE)
@@ -145,7 +145,7 @@ impl Http {
         Self { client, limits }
     }
 
-    /// One request, one answer, within the limits. Redirects are answers like any other.
+    /// Sends one request and reads the response within the limits. Does not follow redirects.
     pub async fn send(&self, request: Request<Bytes>) -> Result<Answer, Failure> {
         let limits = self.limits;
         let exchange = async {
@@ -180,7 +180,7 @@ impl Http {
     }
 }
 
-/// An error with all its causes in one line.
+/// Formats an error and its chain of sources as one line.
 fn causes(error: &(dyn std::error::Error + 'static)) -> String {
     let mut text = error.to_string();
     let mut next = error.source();

@@ -1,4 +1,4 @@
-//! The proxy that stands between here and the clouds.
+//! The HTTP proxy for cloud APIs (`HTTPS_PROXY`, `NO_PROXY`).
 
 use std::{fmt, net::IpAddr};
 
@@ -6,18 +6,18 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use http::{HeaderValue, Uri, uri::Scheme};
 use percent_encoding::percent_decode_str;
 
-/// Why a proxy cannot be used.
+/// An error in the proxy configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProxyError {
-    /// It is no URL of a host.
-    #[error("the proxy is no URL like http://host:port")]
+    /// The proxy URL is malformed.
+    #[error("the proxy must be a URL such as http://host:port")]
     Url,
-    /// Connections to it would have to be of a kind that is not there.
-    #[error("the proxy's scheme {0:?} is not known: only http is")]
+    /// The proxy URL has a scheme other than `http`.
+    #[error("the proxy scheme {0:?} is not supported; use http")]
     Scheme(String),
 }
 
-/// A proxy that is asked to CONNECT, and the hosts that are reached without it.
+/// An HTTP CONNECT proxy and the hosts that bypass it.
 #[derive(Clone)]
 pub struct Proxy {
     pub(super) uri: Uri,
@@ -34,8 +34,8 @@ impl fmt::Debug for Proxy {
 }
 
 impl Proxy {
-    /// From `http://user:password@host:port` and a list like `NO_PROXY`'s: hosts and, below them, whole domains,
-    /// addresses, or `*` for all, with commas between.
+    /// Parses a URL like `http://user:password@host:port` and a comma-separated `NO_PROXY` list. An entry of the list is a host
+    /// name (which also matches its subdomains), an IP address, or `*` for all hosts.
     pub fn new(url: &str, direct: &str) -> Result<Self, ProxyError> {
         let url = url.trim();
         let url = if url.contains("://") {
@@ -74,7 +74,7 @@ impl Proxy {
         })
     }
 
-    /// Whether a host is reached through it. What is on this machine or link never is: metadata servers are there.
+    /// Returns whether to use the proxy for `host`. Loopback and link-local hosts, such as metadata servers, always bypass it.
     pub fn serves(&self, host: &str) -> bool {
         let host = host.trim_matches(['[', ']']).to_ascii_lowercase();
         let near = match host.parse::<IpAddr>() {

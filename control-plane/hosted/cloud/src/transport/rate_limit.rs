@@ -1,21 +1,21 @@
-//! How fast one account is asked.
+//! Client-side rate limiting for each cloud account.
 
 use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Requests of one account in one region: so many in a burst, then one each interval. Clones share it.
+/// A token bucket for one account in one region. It allows a burst, then one request per interval. Clones share the bucket.
 #[derive(Clone, Debug)]
 pub struct Pace {
     interval: Duration,
     burst: u32,
-    /// When the bucket is full again.
+    /// The time at which the bucket will be full again.
     full: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Pace {
-    /// So many a second (at least one), and so many at once (at least one).
+    /// Creates a limiter with a rate in requests per second and a burst size. Each is raised to at least 1.
     pub fn new(per_second: u32, burst: u32) -> Self {
         Self {
             interval: Duration::from_secs(1) / per_second.max(1),
@@ -24,13 +24,13 @@ impl Pace {
         }
     }
 
-    /// Waits for its turn. The place in the queue is taken at once, so that waiters pass in the order in which they came.
+    /// Waits until a request may be sent. The token is reserved first, so callers proceed in arrival order.
     pub async fn wait(&self) {
         let until = self.take(Instant::now());
         tokio::time::sleep_until(until).await;
     }
 
-    /// When the next request may go.
+    /// Reserves a token and returns the time at which its request may be sent.
     fn take(&self, now: Instant) -> Instant {
         let mut full = self.full.lock();
         let next = full.map_or(now, |full| full.max(now)) + self.interval;
@@ -59,6 +59,6 @@ mod tests {
         for _ in 0..5 {
             pace.wait().await;
         }
-        assert_eq!(start.elapsed(), Duration::ZERO, "the burst is there again");
+        assert_eq!(start.elapsed(), Duration::ZERO, "the bucket has refilled");
     }
 }

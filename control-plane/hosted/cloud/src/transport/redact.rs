@@ -1,34 +1,34 @@
-//! Nothing of a credential in anything that people or files see.
+//! Keeps credentials out of errors, logs and stored status.
 
 use std::{collections::VecDeque, fmt, sync::Arc};
 
 use parking_lot::Mutex;
 
-/// What stands where a secret stood.
+/// The text that replaces a secret.
 const MARK: &str = "[redacted]";
-/// The longest text of a cloud that is passed on, in bytes.
+/// The maximum length of a cloud's message, in bytes. Longer messages are truncated.
 const LONGEST: usize = 1024;
-/// Shorter secrets are not looked for: they would be found in innocent words.
+/// Shorter secrets are not redacted, because they would match ordinary words.
 const SHORTEST: usize = 6;
-/// Secrets that are remembered; tokens that are renewed push out those that were not used for the longest time.
+/// The maximum number of registered secrets. A new one evicts the least recently registered.
 const MOST: usize = 64;
 
-/// A text that shows itself to nobody by accident.
+/// A string whose `Debug` output is redacted.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secret(String);
 
 impl Secret {
-    /// Hides a text.
+    /// Wraps a secret string.
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
 
-    /// The text itself, for the request that needs it.
+    /// Returns the secret, for use in a request.
     pub fn expose(&self) -> &str {
         &self.0
     }
 
-    /// Whether there is none.
+    /// Returns whether the secret is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -40,8 +40,8 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Knows the secrets of one credential and takes them out of texts. Clouds repeat what they were sent: the answer to a
-/// wrong signature holds the session token. They are in the order in which they were learnt last.
+/// Removes the secrets of one credential from messages. Clouds echo what they receive: the error for a wrong AWS signature
+/// contains the session token. The secrets are ordered from least to most recently registered.
 #[derive(Clone, Default)]
 pub struct Redactor(Arc<Mutex<VecDeque<String>>>);
 
@@ -52,7 +52,7 @@ impl fmt::Debug for Redactor {
 }
 
 impl Redactor {
-    /// From now on this is taken out.
+    /// Registers a secret to be redacted from all later messages.
     pub fn learn(&self, secret: &str) {
         if secret.len() < SHORTEST {
             return;
@@ -65,11 +65,11 @@ impl Redactor {
         known.push_back(secret.to_owned());
     }
 
-    /// The text without what was learnt, without control characters, and of a bounded length.
+    /// Redacts the registered secrets, replaces control characters with spaces, and truncates a long text.
     pub fn clean(&self, text: &str) -> String {
         let mut text = text.to_owned();
         let mut secrets = Vec::from(self.0.lock().clone());
-        // The longest first: one secret may be a part of another.
+        // Replace the longest first, because one secret may contain another.
         secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
         for secret in &secrets {
             if text.contains(secret.as_str()) {

@@ -1,4 +1,4 @@
-//! What is tried again at once, how often, and how long after.
+//! Retries of a single request, with exponential backoff and a retry budget.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,29 +8,29 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// The bound of the first pause; it doubles with each.
+/// The upper bound of the first backoff. It doubles with each retry.
 const FIRST: Duration = Duration::from_millis(500);
-/// The bound of the longest.
+/// The upper bound of any backoff.
 const LAST: Duration = Duration::from_secs(10);
-/// Attempts of one request.
+/// The maximum number of attempts for one request.
 const ATTEMPTS: u32 = 4;
-/// What a whole budget holds, in tenths of a retry.
+/// The capacity of a retry budget, in tenths of a retry.
 const FULL: u32 = 200;
-/// What a retry costs.
+/// The amount that a retry takes from the budget.
 const COST: u32 = 10;
-/// What a success gives back.
+/// The amount that a success returns to the budget.
 const REFUND: u32 = 1;
 
-/// Whether a request changes something.
+/// Whether a request is a read or a write, which determines when it may be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// It may be sent as often as one likes.
+    /// The request is idempotent and is always safe to retry.
     Read,
-    /// It is sent again only where it was certainly not carried out.
+    /// The request is retried only if it was certainly not applied.
     Write,
 }
 
-/// What one account may spend on retries: a cloud that is ill is not asked four times as much. Clones share it.
+/// The retry budget of one account, which keeps retries from quadrupling the load on a failing cloud. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Budget(Arc<Mutex<u32>>);
 
@@ -56,9 +56,9 @@ impl Budget {
     }
 }
 
-/// Makes attempts until one succeeds, the error is not worth another, the budget is spent, or the deadline would pass.
-/// Between two: a pause of up to a bound that doubles (full jitter), or what the cloud asked for. A cloud that asks for a
-/// longer pause than the deadline leaves gets no second attempt now: the error carries the pause to the loop.
+/// Calls `attempt` until it succeeds, the error is not retryable, the attempts or budget run out, or the deadline would pass.
+/// Waits for the cloud's `Retry-After` between attempts, or else backs off exponentially with full jitter. If `Retry-After`
+/// reaches past the deadline, returns the error at once, and the error carries the delay to the controller.
 pub async fn call<'a, T>(
     budget: &Budget,
     kind: Kind,
@@ -89,7 +89,7 @@ pub async fn call<'a, T>(
     }
 }
 
-/// Whether another attempt may help, and does no harm.
+/// Returns whether another attempt is safe and may succeed.
 fn is_worth_it(class: &Class, kind: Kind) -> bool {
     match class {
         Class::Throttled | Class::Unavailable => true,
@@ -98,7 +98,7 @@ fn is_worth_it(class: &Class, kind: Kind) -> bool {
     }
 }
 
-/// A pause anywhere between nothing and a bound that doubles with each attempt; `random` is from 0 to 1.
+/// Returns a backoff between zero and a bound that doubles with each attempt. `random` is between 0 and 1.
 fn jitter(made: u32, random: f64) -> Duration {
     let bound = backoff::exponential(FIRST, LAST, made - 1);
     bound.mul_f64(random.clamp(0.0, 1.0))
@@ -124,39 +124,45 @@ mod tests {
             ("a throttled read", Kind::Read, Class::Throttled, None, 4),
             ("a throttled write", Kind::Write, Class::Throttled, None, 4),
             (
-                "a cloud not reached",
+                "an unreachable cloud",
                 Kind::Write,
                 Class::Unavailable,
                 None,
                 4,
             ),
             (
-                "a lost answer to a read",
+                "a lost response to a read",
                 Kind::Read,
                 Class::Unanswered,
                 None,
                 4,
             ),
             (
-                "a lost answer to a write",
+                "a lost response to a write",
                 Kind::Write,
                 Class::Unanswered,
                 None,
                 1,
             ),
-            ("a wrong request", Kind::Read, Class::Invalid, None, 1),
-            ("a lack of rights", Kind::Read, forbidden, None, 1),
+            ("an invalid request", Kind::Read, Class::Invalid, None, 1),
+            ("a missing permission", Kind::Read, forbidden, None, 1),
             ("a busy cluster", Kind::Write, Class::Busy, None, 1),
-            ("a credential", Kind::Read, Class::Credentials, None, 1),
             (
-                "a pause that fits",
+                "a rejected credential",
+                Kind::Read,
+                Class::Credentials,
+                None,
+                1,
+            ),
+            (
+                "Retry-After within the deadline",
                 Kind::Read,
                 Class::Throttled,
                 Some(10),
                 4,
             ),
             (
-                "a pause too long",
+                "Retry-After past the deadline",
                 Kind::Read,
                 Class::Throttled,
                 Some(90),
@@ -192,14 +198,14 @@ mod tests {
                 made += 1;
                 Box::pin(async { Err::<(), _>(error(Class::Unavailable, None)) })
             });
-            got.await.expect_err("it is ill");
+            got.await.expect_err("the cloud is unavailable");
         }
         assert_eq!(made, 100 + FULL / COST);
         for _ in 0..COST {
             let well = call(&budget, Kind::Read, FIRST, || {
                 Box::pin(async { Ok::<_, CloudError>(()) })
             });
-            well.await.expect("it is well");
+            well.await.expect("the cloud is healthy");
         }
         assert!(budget.spend());
         assert!(!budget.spend());

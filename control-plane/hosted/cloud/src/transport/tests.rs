@@ -1,4 +1,4 @@
-//! The transport over real sockets: a server that answers what a test tells it, a proxy, TLS with a CA of its own.
+//! Tests the transport over real sockets: a server with canned responses, a proxy, and TLS with a private CA.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -12,7 +12,7 @@ use super::*;
 
 const OK: &str = "HTTP/1.1 200 OK\r\nretry-after: 7\r\ncontent-length: 5\r\n\r\nhello";
 
-/// Reads the head of a request, or what there is of it.
+/// Reads the head of a request, or as much of it as arrives.
 async fn head(stream: &mut (impl AsyncRead + Unpin)) -> String {
     let mut read = Vec::new();
     while !read.ends_with(b"\r\n\r\n") {
@@ -24,7 +24,7 @@ async fn head(stream: &mut (impl AsyncRead + Unpin)) -> String {
     String::from_utf8_lossy(&read).into_owned()
 }
 
-/// Answers the first request of each connection with these bytes and closes it.
+/// Starts a server that responds to the first request of each connection with these bytes and then closes it.
 async fn server(answer: &'static str) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -66,15 +66,15 @@ async fn what_goes_wrong() {
         body: 4,
     };
     let table = [
-        ("nobody there", nobody, "connect", Class::Unavailable),
+        ("connection refused", nobody, "connect", Class::Unavailable),
         (
-            "closed without an answer",
+            "closed without a response",
             server("").await,
             "broken",
             Class::Unanswered,
         ),
         (
-            "half an answer",
+            "truncated response",
             server("HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\nab").await,
             "broken",
             Class::Unanswered,
@@ -110,11 +110,14 @@ async fn an_answer_that_does_not_come_is_late() {
         attempt: Duration::from_millis(50),
         ..Limits::default()
     };
-    let failure = http(limits).send(get(&url)).await.expect_err("silence");
+    let failure = http(limits)
+        .send(get(&url))
+        .await
+        .expect_err("the server never responds");
     assert_eq!(failure, Failure::Late(limits.attempt));
 }
 
-/// A CA and a server that shows a certificate of it for `cloud.example`.
+/// Returns a self-signed certificate for `cloud.example` as PEM, and a TLS acceptor that presents it.
 fn authority() -> (String, tokio_rustls::TlsAcceptor) {
     let made = rcgen::generate_simple_self_signed(["cloud.example".to_owned()]).unwrap();
     let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
@@ -129,7 +132,7 @@ fn authority() -> (String, tokio_rustls::TlsAcceptor) {
     (made.cert.pem(), acceptor)
 }
 
-/// A proxy that lets a client with `Basic dTpw` through, whatever host it names, to the other end of this function.
+/// Starts a proxy that accepts `Basic dTpw` and then acts as the TLS server itself, whichever host the client requested.
 async fn proxy(
     acceptor: tokio_rustls::TlsAcceptor,
 ) -> (SocketAddr, tokio::sync::mpsc::Receiver<String>) {
@@ -175,8 +178,8 @@ async fn through_a_proxy_with_a_ca_of_ones_own() {
     let trust = Trust::new(Some(ca.as_bytes())).unwrap();
     let strangers = Trust::new(None).unwrap();
     let table = [
-        ("let through", "u:p@", &trust, None),
-        ("not let through", "", &trust, Some("connect")),
+        ("authenticated", "u:p@", &trust, None),
+        ("not authenticated", "", &trust, Some("connect")),
         (
             "a CA that is not known",
             "u:p@",
@@ -205,8 +208,8 @@ async fn through_a_proxy_with_a_ca_of_ones_own() {
 fn an_extra_ca_that_is_none_is_refused() {
     let broken = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
     let table = [
-        ("", "the extra CA holds no certificate"),
-        (broken, "a certificate of the extra CA cannot be used"),
+        ("", "the extra CA bundle contains no certificate"),
+        (broken, "a certificate in the extra CA bundle is invalid"),
     ];
     for (pem, want) in table {
         let error = Trust::new(Some(pem.as_bytes()))

@@ -1,4 +1,4 @@
-//! Whose certificates count.
+//! The root CAs that are trusted for TLS connections to cloud APIs.
 
 use std::{fmt, sync::Arc};
 
@@ -7,24 +7,24 @@ use rustls::{
     pki_types::{CertificateDer, pem::PemObject},
 };
 
-/// Why roots cannot be used.
+/// An error in loading the root CAs.
 #[derive(Debug, thiserror::Error)]
 pub enum TrustError {
-    /// A file of roots is not PEM.
-    #[error("the extra CA is no PEM: {0}")]
+    /// The extra CA bundle is not valid PEM.
+    #[error("the extra CA bundle is not valid PEM: {0}")]
     Pem(rustls::pki_types::pem::Error),
-    /// A certificate is none.
-    #[error("a certificate of the extra CA cannot be used: {0}")]
+    /// A certificate in the bundle is invalid.
+    #[error("a certificate in the extra CA bundle is invalid: {0}")]
     Certificate(rustls::Error),
-    /// There is none in it.
-    #[error("the extra CA holds no certificate")]
+    /// The bundle contains no certificate.
+    #[error("the extra CA bundle contains no certificate")]
     Empty,
-    /// TLS cannot be set up.
-    #[error("TLS cannot be set up: {0}")]
+    /// The TLS configuration could not be built.
+    #[error("failed to set up TLS: {0}")]
     Tls(rustls::Error),
 }
 
-/// Roots of trust: the system's, and those of the operator beside them. Clones share them.
+/// The trusted root CAs: the system's, plus any that the operator supplies. Clones share them.
 #[derive(Clone)]
 pub struct Trust(Arc<ClientConfig>);
 
@@ -35,8 +35,8 @@ impl fmt::Debug for Trust {
 }
 
 impl Trust {
-    /// The system's roots and, beside them, the certificates of a PEM file. A system certificate that cannot be read is
-    /// left out.
+    /// Loads the system's root CAs and the certificates in the PEM bundle `extra`. Skips system certificates that cannot be
+    /// parsed.
     pub fn new(extra: Option<&[u8]>) -> Result<Self, TrustError> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);

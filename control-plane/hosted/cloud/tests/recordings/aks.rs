@@ -1,4 +1,4 @@
-//! AKS.
+//! Tests the AKS client against recorded API responses.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -24,7 +24,7 @@ fn token() -> (String, Reply) {
     ("POST /t/oauth2/v2.0/token".into(), Reply::json(200, &token))
 }
 
-/// The requests of a cluster's own path, with the authority beside them.
+/// Starts a replay server with these responses and a token endpoint.
 async fn server(mut replies: Vec<(String, Reply)>) -> Server {
     replies.push(token());
     Server::start(replies).await
@@ -64,7 +64,7 @@ fn path(group: &str, cluster: &str) -> String {
     )
 }
 
-/// Members of AKS' documents that are modelled, and where they are in the config's shape.
+/// The AKS fields that the config models, each with its path in the config.
 const CLUSTER: [(&str, &str); 14] = [
     ("/name", "/clusterName"),
     ("/location", "/resourceLocation"),
@@ -106,7 +106,7 @@ const POOL: [(&str, &str); 14] = [
     ("/nodeLabels", "/nodeLabels"),
     ("/nodeTaints", "/nodeTaints"),
 ];
-/// What the recordings hold of [`CLUSTER`] and [`POOL`].
+/// The number of [`CLUSTER`] and [`POOL`] fields that the recordings contain.
 const MEMBERS: (usize, usize) = (46, 43);
 
 #[tokio::test]
@@ -156,7 +156,7 @@ async fn clusters_are_decoded_without_loss() {
     }
     assert_eq!(
         compared, MEMBERS,
-        "members that were compared, of clusters and pools"
+        "fields that were compared, of clusters and pools"
     );
 }
 
@@ -175,7 +175,7 @@ async fn a_cluster_is_put_whole_and_the_operation_followed_verbatim() {
     let exchanges = recorded("aks", "aso__ManagedCluster_2024-09-01_put_poll");
     let (name, group) = ("asotest-mc-gtbfrk", "asotest-rg-nyuvpf");
     let mut raw = exchanges[0]["response"].clone();
-    // The recording is of an API before etags.
+    // The recording uses an API version that predates etags.
     raw["properties"]["eTag"] = "e-1".into();
     let recorded_path = exchanges[1]["url"].as_str().unwrap();
     let path = path(group, name);
@@ -192,7 +192,7 @@ async fn a_cluster_is_put_whole_and_the_operation_followed_verbatim() {
             (format!("GET {poll}"), running),
         ]
     };
-    // Where it listens is not known before it does.
+    // The server's own URL is not known before it starts, so the operation URL points to another host.
     let server = server(replies("https://evil.example")).await;
     let client = client(&server, group, name, "westus3");
     let seen = client.observe().await.unwrap().unwrap();
@@ -200,7 +200,7 @@ async fn a_cluster_is_put_whole_and_the_operation_followed_verbatim() {
     assert_eq!(
         started,
         Started::Running("provisioningState".into()),
-        "elsewhere nobody is asked"
+        "an operation URL on another host is ignored"
     );
     let sent = server.last(&format!("PUT {path}{VERSION}"));
     assert!(sent.head.contains("if-match: e-1\r\n"), "{}", sent.head);
@@ -222,7 +222,10 @@ async fn a_cluster_is_put_whole_and_the_operation_followed_verbatim() {
         pool.remove(told);
     }
     properties["addonProfiles"]["httpApplicationRouting"] = json!({"enabled": true});
-    assert_eq!(body, want, "all that there was, and the change");
+    assert_eq!(
+        body, want,
+        "the PUT holds the observed object plus the change"
+    );
     let progress = client.poll(&routing(), poll).await.unwrap();
     assert_eq!(
         progress,
@@ -232,7 +235,7 @@ async fn a_cluster_is_put_whole_and_the_operation_followed_verbatim() {
     assert_eq!(
         other.unwrap(),
         Progress::Succeeded,
-        "by the cluster's own state"
+        "falls back to the cluster's provisioning state"
     );
     let asked = server.last("POST /t/oauth2/v2.0/token").body;
     assert_eq!(
@@ -242,7 +245,7 @@ async fn a_cluster_is_put_whole_and_the_operation_followed_verbatim() {
     assert_eq!(
         server.count("POST /t/oauth2/v2.0/token"),
         1,
-        "a token is kept"
+        "the token is cached"
     );
 }
 
@@ -295,12 +298,12 @@ async fn creation_has_the_recorded_shape_and_makes_its_home() {
     let error = client
         .start(&operation, None, "t")
         .await
-        .expect_err("it stays away");
+        .expect_err("the resource group is still missing");
     assert_eq!(error.class, Class::NotFound);
     assert_eq!(
         server.count(&format!("PUT {path}{VERSION}")),
         2,
-        "once more, with a home"
+        "retried once after creating the resource group"
     );
     assert_eq!(
         server.last(&format!("PUT {home}")).body,
@@ -308,7 +311,7 @@ async fn creation_has_the_recorded_shape_and_makes_its_home() {
     );
 }
 
-/// Whether each member that is sent is in the recorded request too, with its value; `more` is one that is ours.
+/// Asserts that every field that was sent has the same value in the recorded request. Ignores fields named `more`.
 fn is_within(sent: &Value, recorded: &Value, more: &str) {
     match (sent, recorded) {
         (Value::Object(sent), Value::Object(recorded)) => {
@@ -367,7 +370,7 @@ async fn a_pool_by_its_own_path() {
     assert_eq!(
         client.start(&delete, None, "t").await.unwrap(),
         Started::Done,
-        "what is not there is deleted"
+        "deleting a missing pool succeeds"
     );
 
     let done = &example["responses"]["200"]["body"];
@@ -412,7 +415,7 @@ async fn refusals_by_class() {
     ];
     for (recording, class) in table {
         let mut reply = Reply::json(recording["status"].as_u64().unwrap(), &recording["body"]);
-        // Longer than the request may take, so that it is told at once.
+        // This exceeds the request timeout, so the error is returned without a retry.
         if class == Class::Throttled {
             reply = reply.with("retry-after", "170");
         }
@@ -423,7 +426,7 @@ async fn refusals_by_class() {
         let got = client(&server, "g", "c", "westus3")
             .start(&operation, None, "t")
             .await;
-        let error = got.expect_err("it is refused");
+        let error = got.expect_err("the request is rejected");
         assert_eq!(error.class, class, "{recording}");
         let after = (class == Class::Throttled).then(|| std::time::Duration::from_secs(170));
         assert_eq!(error.retry_after, after, "{recording}");
@@ -433,7 +436,7 @@ async fn refusals_by_class() {
         assert_eq!(
             error.message,
             words.as_str().unwrap(),
-            "the cloud's own words"
+            "the cloud's message is passed on"
         );
     }
 }
@@ -449,7 +452,7 @@ async fn a_refused_secret_is_a_matter_of_the_credential_and_not_told() {
     let error = client(&server, "g", "c", "westus3")
         .observe()
         .await
-        .expect_err("it is refused");
+        .expect_err("the request is rejected");
     assert_eq!(
         (error.class, error.code.as_str()),
         (Class::Credentials, "invalid_client")
@@ -465,17 +468,17 @@ async fn a_cluster_in_another_place_is_not_the_one() {
     let other = client(&server, "g", "c", "westeurope")
         .observe()
         .await
-        .expect_err("elsewhere");
+        .expect_err("the location differs");
     assert_eq!(other.class, Class::Invalid);
     assert_eq!(
         other.message,
-        "resourceLocation: the cluster of this name is in westus3"
+        "resourceLocation: a cluster with this name exists in another location: westus3"
     );
     let same = client(&server, "g", "c", "West US 3")
         .observe()
         .await
         .unwrap();
-    assert!(same.is_some(), "as people write it");
+    assert!(same.is_some(), "the location's display name matches too");
 }
 
 #[tokio::test]
@@ -501,7 +504,7 @@ async fn the_way_in() {
             Ok("marked-admin-token"),
         ),
         (
-            "none of them",
+            "local accounts disabled",
             true,
             "listClusterUserCredential",
             user,

@@ -1,4 +1,4 @@
-//! EKS.
+//! Tests the EKS client against recorded API responses.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -35,7 +35,7 @@ fn client(server: &Server, cluster: &str) -> Box<dyn Cloud> {
         .unwrap()
 }
 
-/// Members of EKS' documents that are modelled, and where they are in the config's shape.
+/// The EKS fields that the config models, each with its path in the config.
 const CLUSTER: [(&str, &str); 11] = [
     ("/name", "/displayName"),
     ("/version", "/kubernetesVersion"),
@@ -125,14 +125,14 @@ async fn clusters_are_decoded_without_loss() {
         };
         assert_eq!(seen.activity, want, "{file}");
     }
-    assert_eq!(members, MEMBERS, "members that were compared");
+    assert_eq!(members, MEMBERS, "fields that were compared");
 }
 
-/// What the recordings of clusters hold of [`CLUSTER`].
+/// The number of [`CLUSTER`] fields that the recordings contain.
 const MEMBERS: usize = 67;
 
-/// Every file of the folder: clusters and groups wherever they are in it, in the official examples and in what the emulator
-/// answered too.
+/// Decodes every cluster and node group in every recording, including the official AWS examples and the responses of the moto
+/// emulator.
 #[test]
 fn whatever_was_recorded_is_decoded_without_loss() {
     let mut compared = (0, 0);
@@ -148,10 +148,10 @@ fn whatever_was_recorded_is_decoded_without_loss() {
             }
         }
     }
-    assert_eq!(compared, (99, 81), "members that were compared");
+    assert_eq!(compared, (99, 81), "fields that were compared");
 }
 
-/// The emulator has neither updates nor add-ons, and says so with a page for people: that is no fault of its clusters.
+/// The moto emulator lacks the update and add-on APIs and returns an HTML 404 for them. Its clusters must still be readable.
 #[tokio::test]
 async fn an_emulator_is_read_for_what_it_has() {
     let moto = recorded("moto", "moto_5.2.5_outputs");
@@ -265,12 +265,12 @@ async fn groups_addons_and_updates() {
         assert_eq!(
             (old, server.count("POST /")),
             (1, 1),
-            "pass {pass}: what never changes is asked once"
+            "pass {pass}: immutable data is fetched once"
         );
     }
 }
 
-/// A cluster with one group, whose launch template is this.
+/// Starts a server for a cluster with one node group, whose launch template has this name.
 async fn with_template(name: &str, ec2: &Value) -> Server {
     let cluster = recorded("eks", "test_eks_update_config__DescribeCluster_1");
     let mut group = recorded("eks", "test_eks_nodegroup_delete__DescribeNodegroup_1");
@@ -471,7 +471,7 @@ async fn deletions_as_recorded() {
     }
 }
 
-/// Somebody else's update, of a kind that is never made here: it is waited for.
+/// Another client's update makes the cluster busy, even if Evenkeel never starts updates of that type.
 #[tokio::test]
 async fn an_update_of_a_kind_that_nobody_models_is_waited_for() {
     let cluster = recorded(
@@ -572,11 +572,15 @@ async fn refusals_by_class() {
             version: "1.35".into(),
         };
         let got = client(&server, "c").start(&operation, None, "t").await;
-        let error = got.expect_err("it is refused");
+        let error = got.expect_err("the request is rejected");
         assert_eq!(error.class, class, "{recording}");
         let words = recording["body"]["message"].as_str();
         let words = words.or_else(|| recording["body"]["Error"]["Message"].as_str());
-        assert_eq!(error.message, words.unwrap(), "the cloud's own words");
+        assert_eq!(
+            error.message,
+            words.unwrap(),
+            "the cloud's message is passed on"
+        );
     }
 }
 

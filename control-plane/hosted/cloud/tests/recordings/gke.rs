@@ -1,4 +1,4 @@
-//! GKE.
+//! Tests the GKE client against recorded API responses.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -21,7 +21,7 @@ fn token() -> (String, Reply) {
     (TOKEN.into(), Reply::json(200, &token))
 }
 
-/// The requests of a cluster's own path, with the metadata server beside them.
+/// Starts a replay server with these responses and the metadata server's token endpoint.
 async fn server(mut replies: Vec<(String, Reply)>) -> Server {
     replies.push(token());
     Server::start(replies).await
@@ -52,7 +52,7 @@ fn client(server: &Server, place: (&str, &str), cluster: &str) -> Box<dyn Cloud>
         .unwrap()
 }
 
-/// Members of GKE's documents that are modelled, and where they are in the config's shape.
+/// The GKE fields that the config models, each with its path in the config.
 const CLUSTER: [(&str, &str); 14] = [
     ("/name", "/clusterName"),
     ("/currentMasterVersion", "/kubernetesVersion"),
@@ -127,7 +127,7 @@ async fn clusters_are_decoded_without_loss() {
             .unwrap();
         compared.0 += same(&raw, &seen.upstream, &CLUSTER, name);
         let shown = seen.upstream["nodePools"].as_array().unwrap();
-        // An Autopilot cluster's pools are its own.
+        // The node pools of an Autopilot cluster are not reported.
         let is_autopilot = raw["autopilot"]["enabled"] == true;
         let pools = raw["nodePools"].as_array().filter(|_| !is_autopilot);
         let pools = pools.map_or(&[][..], Vec::as_slice);
@@ -167,11 +167,11 @@ async fn clusters_are_decoded_without_loss() {
     }
     assert_eq!(
         compared, MEMBERS,
-        "members that were compared, of clusters and pools"
+        "fields that were compared, of clusters and pools"
     );
 }
 
-/// What the recordings hold of [`CLUSTER`] and [`POOL`], without the pools of Autopilot.
+/// The number of [`CLUSTER`] and [`POOL`] fields that the recordings contain, without Autopilot pools.
 const MEMBERS: (usize, usize) = (54, 42);
 
 fn labels() -> Operation {
@@ -185,7 +185,7 @@ fn labels() -> Operation {
     }
 }
 
-/// provider-gcp#477.
+/// provider-gcp issue 477: a label update must carry the current label fingerprint.
 #[tokio::test]
 async fn labels_are_set_with_their_fingerprint_and_followed() {
     let raw = recorded(
@@ -250,9 +250,9 @@ async fn labels_are_set_with_their_fingerprint_and_followed() {
     assert_eq!(
         client.find(&labels(), "t").await.unwrap(),
         Found::Nothing,
-        "what runs may be another's"
+        "the running update may belong to another client"
     );
-    assert_eq!(server.count(TOKEN), 1, "a token is kept");
+    assert_eq!(server.count(TOKEN), 1, "the token is cached");
 
     let server = self::server(replies(&mismatch)).await;
     let client = self::client(&server, ("region", "us-central1"), "standard-cluster-1");
@@ -291,12 +291,12 @@ async fn refusals_by_class() {
         let got = client(&server, ("region", "us-central1"), "c")
             .start(&operation, None, "t")
             .await;
-        let error = got.expect_err("it is refused");
+        let error = got.expect_err("the request is rejected");
         assert_eq!(error.class, class, "{recording}");
         assert_eq!(
             error.message,
             recording["body"]["error"]["message"].as_str().unwrap(),
-            "the cloud's own words"
+            "the cloud's message is passed on"
         );
     }
 }
@@ -346,7 +346,7 @@ async fn deletion_as_recorded_and_a_cluster_that_is_not_there() {
     assert_eq!(client.observe().await.unwrap(), None);
 }
 
-/// Every file of the folder: clusters and pools wherever they are in it.
+/// Decodes every cluster and node pool in every recording.
 #[tokio::test]
 async fn whatever_was_recorded_is_decoded_without_loss() {
     let mut compared = (0, 0);
@@ -363,7 +363,7 @@ async fn whatever_was_recorded_is_decoded_without_loss() {
             }
         }
     }
-    assert_eq!(compared, (652, 1069), "members that were compared");
+    assert_eq!(compared, (652, 1069), "fields that were compared");
 }
 
 #[tokio::test]

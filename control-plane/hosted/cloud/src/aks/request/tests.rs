@@ -1,4 +1,4 @@
-//! Every call of the table of fields, with the request that it makes.
+//! Checks the AKS request that is built for each call in the config's field table.
 
 use evenkeel_hosted::change::{Change, Path};
 
@@ -69,19 +69,19 @@ fn made(operation: &Operation) -> Result<(Call, Condition), CloudError> {
     )
 }
 
-/// Method, what follows the cluster's path, and the condition.
+/// Formats the method, the path relative to the cluster, and the precondition.
 fn head(call: &Call, condition: &Condition) -> String {
     let path = call.path.strip_prefix(CLUSTER).unwrap();
     let path = path.strip_suffix("?api-version=2026-05-01").unwrap();
     let condition = match condition {
-        Condition::None => "anyhow",
+        Condition::None => "unconditional",
         Condition::Match(etag) => etag,
         Condition::Absent => "new",
     };
     format!("{} {path} {condition}", call.method)
 }
 
-/// The cluster's document as a PUT sends it when nothing changes: written out, so that what is left out is seen.
+/// Returns the body of a PUT that changes nothing. It is written out in full to show which fields are omitted.
 fn unchanged() -> Value {
     json!({
         "location": "westeurope", "tags": {"a": "1", "gone": "x"}, "sku": {"tier": "Free"},
@@ -325,7 +325,7 @@ fn new_clusters() {
         (
             json!({"nodePools": [{"name": "a", "mode": "User"}, {"name": "b"}]}),
             "",
-            Err("nodePools: one of them needs mode System"),
+            Err("nodePools: at least one node pool needs mode System"),
         ),
         (
             json!({"nodePools": [{"name": "a/b"}]}),
@@ -356,7 +356,7 @@ fn new_clusters() {
     }
 }
 
-/// rancher-docs#903: a credential that may write pools and not delete them is told so.
+/// rancher-docs issue 903: the error must name the delete permission if a credential may write pools but not delete them.
 #[test]
 fn pools_need_rights_of_their_own() {
     let pools = "Microsoft.ContainerService/managedClusters/agentPools";
@@ -389,7 +389,7 @@ fn what_cannot_be_asked() {
         },
     ];
     for operation in table {
-        let error = made(&operation).expect_err("it cannot be asked");
+        let error = made(&operation).expect_err("the operation is invalid");
         assert_eq!(error.code, "InvalidConfig", "{operation:?}");
     }
 }

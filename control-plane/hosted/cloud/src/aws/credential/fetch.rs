@@ -1,4 +1,4 @@
-//! Keys from their sources.
+//! Fetches AWS access keys from STS, a container credentials endpoint or the instance metadata service.
 
 use std::path::Path;
 
@@ -16,12 +16,12 @@ use crate::{
     unreadable, unusable,
 };
 
-/// The largest token in a file, in bytes.
+/// The maximum number of bytes that are read from a token file.
 const LARGEST: u64 = 64 << 10;
-/// How long a machine or an agent may take, with all attempts.
+/// The timeout of a request to the instance metadata service or a container credentials endpoint, including retries.
 const NEAR: std::time::Duration = std::time::Duration::from_secs(15);
 
-/// Fetches keys.
+/// Fetches keys from `source`.
 pub(super) fn keys<'a>(
     source: &'a Source,
     shared: &'a Shared,
@@ -99,7 +99,7 @@ pub(super) fn keys<'a>(
     })
 }
 
-/// IMDSv2: a session first, then the role's name, then its keys.
+/// Fetches the instance role's keys through IMDSv2: first a session token, then the role name, then the keys.
 async fn machine(url: &str, shared: &Shared) -> Result<Keys, CloudError> {
     let session = Request::put(format!("{url}/latest/api/token"))
         .header("x-aws-ec2-metadata-token-ttl-seconds", "300");
@@ -109,7 +109,7 @@ async fn machine(url: &str, shared: &Shared) -> Result<Keys, CloudError> {
     let roles = text(&near(shared, Request::get(&list).header(header, &session)).await?)?;
     let role = roles.lines().next().unwrap_or_default().trim();
     if role.is_empty() {
-        return Err(unusable("the machine", "has no role"));
+        return Err(unusable("the EC2 instance", "has no IAM role"));
     }
     let one = format!("{list}{}", crate::aws::client::encode(role));
     let answer = near(shared, Request::get(one).header(header, &session)).await?;
@@ -117,11 +117,14 @@ async fn machine(url: &str, shared: &Shared) -> Result<Keys, CloudError> {
     answered(document.as_ref(), "SecretAccessKey", "Token")
 }
 
-/// Asks a service on this machine or link.
+/// Sends a request to the instance metadata service or a container credentials endpoint, with retries.
 async fn near(shared: &Shared, request: http::request::Builder) -> Result<Bytes, CloudError> {
-    let request = request
-        .body(Bytes::new())
-        .map_err(|_| unusable("the surroundings' identity", "cannot be asked for"))?;
+    let request = request.body(Bytes::new()).map_err(|_| {
+        unusable(
+            "ambient credentials",
+            "the endpoint URL or token is invalid",
+        )
+    })?;
     let request = &request;
     transport::call(&shared.budget, Kind::Read, NEAR, || {
         Box::pin(once(shared, request))
@@ -144,16 +147,18 @@ async fn once(shared: &Shared, request: &Request<Bytes>) -> Result<Bytes, CloudE
     Err(CloudError {
         class,
         code: format!("http-{}", status.as_u16()),
-        message: format!("the surroundings give no identity: {status}"),
+        message: format!(
+            "failed to get ambient credentials from the metadata or container endpoint: {status}"
+        ),
         retry_after: answer.retry_after(),
     })
 }
 
 fn text(bytes: &[u8]) -> Result<String, CloudError> {
-    String::from_utf8(bytes.to_vec()).map_err(|_| unreadable("no text"))
+    String::from_utf8(bytes.to_vec()).map_err(|_| unreadable("the body is not valid UTF-8"))
 }
 
-/// A token from a file, of a bounded size.
+/// Reads a token from a file, up to the size limit. `name` is the environment variable that errors refer to.
 async fn read(file: &Path, name: &str) -> Result<String, CloudError> {
     use tokio::io::AsyncReadExt;
     let cannot = |error: std::io::Error| unusable(name, &format!("cannot be read: {error}"));
@@ -168,7 +173,7 @@ async fn read(file: &Path, name: &str) -> Result<String, CloudError> {
     Ok(content.to_owned())
 }
 
-/// Keys out of an answer.
+/// Extracts keys from a response. `secret` and `token` name the fields with the secret key and the session token.
 fn answered(document: Option<&Value>, secret: &str, token: &str) -> Result<Keys, CloudError> {
     let text = |field: &str| {
         document?
@@ -178,13 +183,16 @@ fn answered(document: Option<&Value>, secret: &str, token: &str) -> Result<Keys,
     };
     let (Some(id), Some(key), Some(session)) = (text("AccessKeyId"), text(secret), text(token))
     else {
-        return Err(unreadable("no keys in it"));
+        return Err(unreadable(
+            "the access key id, secret key or session token is missing",
+        ));
     };
     let expires = text("Expiration").map(str::parse).transpose();
     Ok(Keys {
         id: id.to_owned(),
         secret: Secret::new(key),
         token: Some(Secret::new(session)),
-        expires: expires.map_err(|_| unreadable("no end of the keys"))?,
+        expires: expires
+            .map_err(|_| unreadable("the Expiration of the keys is not a valid timestamp"))?,
     })
 }

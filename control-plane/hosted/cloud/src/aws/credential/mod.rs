@@ -1,4 +1,4 @@
-//! Who asks AWS: the forms of credentials, and the keys that come of them.
+//! AWS credentials: the supported sources, and a cache of the keys that they yield.
 
 mod fetch;
 mod source;
@@ -12,10 +12,10 @@ use parking_lot::Mutex;
 pub use self::source::Source;
 use super::{Keys, client::Shared};
 
-/// Temporary keys are renewed so long before their end.
+/// Temporary keys are refreshed this long before they expire.
 const EARLY: SignedDuration = SignedDuration::from_mins(5);
 
-/// A source with the keys that it gave last.
+/// A credential source and its cached keys.
 #[derive(Debug)]
 pub struct Credential {
     source: Source,
@@ -23,7 +23,7 @@ pub struct Credential {
 }
 
 impl Credential {
-    /// Nothing is fetched before the first request.
+    /// Creates a credential. Keys are not fetched until the first request.
     pub fn new(source: Source) -> Self {
         Self {
             source,
@@ -31,7 +31,7 @@ impl Credential {
         }
     }
 
-    /// Temporary keys that were refused may have been taken back: the next ones are new. False: there are no others.
+    /// Drops rejected keys from the cache, as they may be revoked. Returns whether they were temporary, so that a retry may help.
     pub(super) fn forget(&self, refused: &Arc<Keys>) -> bool {
         let mut last = self.last.lock();
         if last.as_ref().is_some_and(|last| Arc::ptr_eq(last, refused)) {
@@ -40,7 +40,7 @@ impl Credential {
         refused.expires.is_some()
     }
 
-    /// Keys that are good now. Two that ask at once may both fetch: no lock is held while that goes on.
+    /// Returns valid keys, from the cache if possible. The fetch holds no lock, so concurrent callers may each fetch keys.
     pub(super) async fn keys(&self, shared: &Shared) -> Result<Arc<Keys>, CloudError> {
         let now = (shared.clock.0)();
         let last = self.last.lock().clone();

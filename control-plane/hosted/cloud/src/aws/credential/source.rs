@@ -1,4 +1,4 @@
-//! Where keys come from.
+//! Selects the source of AWS credentials from a Secret or from the environment.
 
 use std::{collections::BTreeMap, net::IpAddr, path::PathBuf};
 
@@ -7,81 +7,81 @@ use http::Uri;
 
 use crate::{env::Surroundings, transport::Secret, unusable};
 
-/// The address of the agents that give containers their keys, where only a path is given.
+/// The base URL for `AWS_CONTAINER_CREDENTIALS_RELATIVE_URI`.
 const CONTAINER: &str = "http://169.254.170.2";
-/// The metadata service of EC2.
+/// The EC2 instance metadata service.
 const IMDS: &str = "http://169.254.169.254";
-/// Hosts of containers' agents that are asked over plain HTTP beside this machine: ECS, and EKS Pod Identity over IPv4
-/// and IPv6.
+/// The container credentials endpoints, other than loopback, that may be called over plain HTTP: ECS, and EKS Pod Identity over
+/// IPv4 and IPv6.
 const AGENTS: [&str; 3] = ["169.254.170.2", "169.254.170.23", "fd00:ec2::23"];
-/// The name of sessions where nobody gives one.
+/// The default role session name.
 const SESSION: &str = "evenkeel";
 
-/// A form of credential.
+/// A source of AWS credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// Keys as they are.
+    /// Static access keys.
     Static {
-        /// `AKIA…`
+        /// The access key id (`AKIA…`).
         id: String,
         /// The secret access key.
         secret: Secret,
-        /// A session token, with temporary keys.
+        /// The session token, if the keys are temporary.
         token: Option<Secret>,
     },
-    /// A token in a file, which is read each time, for a role (IRSA).
+    /// A role that is assumed with a web identity token (IRSA).
     WebIdentity {
         /// The role's ARN.
         role: String,
-        /// The file.
+        /// The token file, which is read again for each refresh.
         file: PathBuf,
-        /// The session's name.
+        /// The role session name.
         session: String,
     },
-    /// A role that another identity takes on.
+    /// A role that is assumed with another credential (`sts:AssumeRole`).
     Role {
-        /// That identity.
+        /// The credential that assumes the role.
         by: Box<Source>,
         /// The role's ARN.
         role: String,
-        /// What the role's trust asks for.
+        /// The external id, if the role's trust policy requires one.
         external: Option<String>,
-        /// The session's name.
+        /// The role session name.
         session: String,
     },
-    /// An agent beside the container (EKS Pod Identity, ECS).
+    /// A container credentials endpoint (EKS Pod Identity, ECS).
     Container {
-        /// Its URL.
+        /// The endpoint's URL.
         url: String,
-        /// What it is shown: a file that is read each time, or a text.
+        /// The value of the `Authorization` header, if the endpoint requires one.
         authorization: Option<Authorization>,
     },
-    /// The metadata service of the machine, version 2.
+    /// The EC2 instance metadata service (IMDSv2).
     Machine {
-        /// Its URL without a slash at the end.
+        /// The service's URL, without a trailing slash.
         url: String,
     },
 }
 
-/// What a container's agent is shown.
+/// The authorization token for a container credentials endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Authorization {
-    /// A file's content.
+    /// A file that holds the token. It is read again for each refresh.
     File(PathBuf),
-    /// This.
+    /// The token itself.
     Text(Secret),
 }
 
 impl Source {
-    /// From a Secret's data, in Rancher's names or those of AWS' variables; without one, from the surroundings.
+    /// Reads the source from a Secret with Rancher's keys or the AWS variable names. Without a Secret, uses ambient credentials.
     ///
     /// | key | meaning |
     /// |---|---|
-    /// | `amazonec2credentialConfig-accessKey`, `AWS_ACCESS_KEY_ID` | the key's id |
+    /// | `amazonec2credentialConfig-accessKey`, `AWS_ACCESS_KEY_ID` | the access key id |
     /// | `amazonec2credentialConfig-secretKey`, `AWS_SECRET_ACCESS_KEY` | the secret access key |
     /// | `AWS_SESSION_TOKEN` | the session token of temporary keys |
-    /// | `AWS_ROLE_ARN` | a role that these keys, or else the surroundings' identity, take on |
-    /// | `AWS_EXTERNAL_ID`, `AWS_ROLE_SESSION_NAME` | for that role |
+    /// | `AWS_ROLE_ARN` | a role to assume with these keys or, if there are none, with ambient credentials |
+    /// | `AWS_EXTERNAL_ID`, `AWS_ROLE_SESSION_NAME` | parameters for assuming that role |
     pub fn new(
         secret: Option<&BTreeMap<String, Vec<u8>>>,
         surroundings: &Surroundings,
@@ -96,10 +96,11 @@ impl Source {
             else {
                 return Ok(None);
             };
-            let value = std::str::from_utf8(value).map_err(|_| unusable(name, "is no text"))?;
+            let value =
+                std::str::from_utf8(value).map_err(|_| unusable(name, "is not valid UTF-8"))?;
             let value = value.trim();
             if value.chars().any(char::is_control) {
-                return Err(unusable(name, "has control characters"));
+                return Err(unusable(name, "contains control characters"));
             }
             Ok((!value.is_empty()).then(|| value.to_owned()))
         };
@@ -131,7 +132,7 @@ impl Source {
         })
     }
 
-    /// The identity of the surroundings, in the order in which AWS' own tools look.
+    /// Selects ambient credentials from the environment, in the same order as the AWS SDKs.
     fn ambient(surroundings: &Surroundings) -> Result<Self, CloudError> {
         let get = |name: &str| surroundings.get(name).map(str::to_owned);
         if let Some(id) = get("AWS_ACCESS_KEY_ID") {
@@ -158,7 +159,7 @@ impl Source {
             if !is_near(&url) {
                 return Err(unusable(
                     "AWS_CONTAINER_CREDENTIALS_FULL_URI",
-                    "is neither https nor an agent of containers",
+                    "must be an https, loopback, ECS or EKS Pod Identity URL",
                 ));
             }
             let file = get("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE").map(PathBuf::from);
@@ -173,7 +174,7 @@ impl Source {
         if surroundings.is_on("AWS_EC2_METADATA_DISABLED") {
             return Err(unusable(
                 "amazonCredentialSecret",
-                "no Secret is named, and the surroundings have no identity",
+                "is not set, and the control plane has no ambient AWS credentials",
             ));
         }
         let url = get("AWS_EC2_METADATA_SERVICE_ENDPOINT").unwrap_or_else(|| IMDS.into());
@@ -183,7 +184,7 @@ impl Source {
     }
 }
 
-/// Whether an agent's URL may be shown a token: over TLS anyone, in plain only this machine and the known addresses.
+/// Returns whether a token may be sent to `url`: any HTTPS URL, or plain HTTP to loopback or a known container endpoint.
 fn is_near(url: &str) -> bool {
     let Ok(uri) = url.parse::<Uri>() else {
         return false;

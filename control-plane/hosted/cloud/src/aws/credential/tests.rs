@@ -1,4 +1,4 @@
-//! Forms of credentials, and keys fetched from a server that plays STS, a container's agent and a machine.
+//! Tests credential selection, and key fetching against a fake STS, container endpoint and instance metadata service.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -18,7 +18,7 @@ fn surroundings(variables: &[(&str, &str)]) -> Surroundings {
     Surroundings::new(variables.iter().map(|(k, v)| ((*k).into(), (*v).into())))
 }
 
-/// provider-aws#35, rancher#22812: no key is needed where the surroundings have an identity.
+/// provider-aws issue 35, Rancher issue 22812: static keys are not required when ambient credentials exist.
 #[test]
 fn forms() {
     type Pairs<'a> = &'a [(&'a str, &'a str)];
@@ -56,19 +56,19 @@ fn forms() {
             "AWS_ACCESS_KEY_ID: is missing",
         ),
         (
-            "lines",
+            "newline in the key id",
             Some(&[(rancher, "A\nB"), (rancher_secret, "s")]),
             &[],
-            "amazonec2credentialConfig-accessKey: has control characters",
+            "amazonec2credentialConfig-accessKey: contains control characters",
         ),
         (
-            "a role by keys",
+            "role assumed with static keys",
             Some(&[(rancher, "A"), (rancher_secret, "s"), ("AWS_ROLE_ARN", "r")]),
             &[],
             "Role by Static",
         ),
         (
-            "a role by the machine",
+            "role assumed with the instance role",
             Some(&[("AWS_ROLE_ARN", "r")]),
             &[],
             "Role by Machine",
@@ -110,17 +110,17 @@ fn forms() {
             "Container",
         ),
         (
-            "an agent far away",
+            "remote endpoint over plain HTTP",
             None,
             &[("AWS_CONTAINER_CREDENTIALS_FULL_URI", "http://evil.example/")],
-            "AWS_CONTAINER_CREDENTIALS_FULL_URI: is neither https nor an agent of containers",
+            "AWS_CONTAINER_CREDENTIALS_FULL_URI: must be an https, loopback, ECS or EKS Pod Identity URL",
         ),
-        ("a machine", None, &[], "Machine"),
+        ("instance metadata", None, &[], "Machine"),
         (
             "nothing",
             None,
             &[("AWS_EC2_METADATA_DISABLED", "true")],
-            "amazonCredentialSecret: no Secret is named, and the surroundings have no identity",
+            "amazonCredentialSecret: is not set, and the control plane has no ambient AWS credentials",
         ),
     ];
     for (name, secret, variables, want) in table {
@@ -146,7 +146,7 @@ fn form(source: &Source) -> String {
     }
 }
 
-/// Answers by the request's first line and what it holds.
+/// Starts the fake server, which responds according to the request line and content. Returns its URL and request log.
 async fn server() -> (String, Arc<parking_lot::Mutex<Vec<String>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -156,7 +156,7 @@ async fn server() -> (String, Arc<parking_lot::Mutex<Vec<String>>>) {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut buffer = vec![0; 16 << 10];
             let mut text = String::new();
-            // The requests are small; each is complete when its body is as long as it says.
+            // Read until the body has reached its `Content-Length`.
             while !is_complete(&text) {
                 let Ok(read) = stream.read(&mut buffer).await else {
                     break;
@@ -261,13 +261,13 @@ async fn keys_are_fetched_kept_and_renewed() {
             1,
         ),
         (
-            "a machine",
+            "instance metadata",
             Source::Machine { url: url.clone() },
             "AGENT",
             3,
         ),
         (
-            "an agent",
+            "container endpoint",
             Source::Container {
                 url: format!("{url}/agent"),
                 authorization: Some(source::Authorization::Text(crate::transport::Secret::new(
@@ -301,7 +301,7 @@ async fn keys_are_fetched_kept_and_renewed() {
         assert_eq!(
             asked,
             [requests, requests, 2 * requests],
-            "{name}: renewed five minutes before the end"
+            "{name}: keys are refreshed five minutes before they expire"
         );
         assert_eq!(
             shared.redactor.clean("fetched-secret fetched-token"),
@@ -325,7 +325,10 @@ async fn keys_are_fetched_kept_and_renewed() {
     let endpoints = Endpoints::new("eu-west-1", &surroundings).unwrap();
     let http = Http::new(&Trust::new(None).unwrap(), None, Limits::default());
     let shared = Shared::new(http, endpoints, Arc::new(move || *now.lock()));
-    let error = broken.keys(&shared).await.expect_err("there is none");
+    let error = broken
+        .keys(&shared)
+        .await
+        .expect_err("the metadata service rejects the request");
     assert_eq!(error.class, evenkeel_hosted::provider::Class::Credentials);
     tokio::fs::remove_dir_all(&folder).await.unwrap();
 }

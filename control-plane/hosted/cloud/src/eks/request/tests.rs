@@ -1,4 +1,4 @@
-//! Every call of the table of fields, with the request that it makes.
+//! Checks the EKS requests that are built for each call in the config's field table.
 
 use evenkeel_hosted::change::Path;
 
@@ -35,7 +35,7 @@ fn update(call: &str, changes: Vec<Change>) -> Operation {
     }
 }
 
-/// A call as one line: method, path, and the body without its token.
+/// Formats a call as one line: action, method, path, and the body without its idempotency token.
 fn line(call: &Call) -> String {
     let mut body = call.body.clone().unwrap_or_default();
     if let Some(body) = body.as_object_mut() {
@@ -164,7 +164,7 @@ fn changes_become_calls() {
             vec![r#"UpdateNodegroupConfig POST /clusters/c/node-groups/scaled/update-config {"scalingConfig":{"desiredSize":2,"maxSize":2}}"#.into()],
         ),
         (
-            // Its size is somebody's wish, and EKS says that it does not fit.
+            // The user owns this group's size, so it is not clamped and EKS reports that it is out of bounds.
             update("scaling", vec![change("nodeGroups/=fixed/maxSize", json!(2))]),
             vec![r#"UpdateNodegroupConfig POST /clusters/c/node-groups/fixed/update-config {"scalingConfig":{"maxSize":2}}"#.into()],
         ),
@@ -195,12 +195,12 @@ fn changes_become_calls() {
             ]),
             vec![format!(r#"UpdateNodegroupVersion {below}/update-version {{"launchTemplate":{{"id":"lt-1","version":"8"}},"version":"1.35"}}"#)],
         ),
-        // The version of the template that is made for it is added when it is made.
+        // The new launch template version is added to the request later, after it has been created.
         (
             update("launchTemplate", vec![change("nodeGroups/=new/diskSize", json!(50))]),
             vec!["UpdateNodegroupVersion POST /clusters/c/node-groups/new/update-version {}".into()],
         ),
-        // EKS would upgrade it by the way.
+        // Without the pinned version, EKS would also upgrade the group.
         (
             update("launchTemplate", vec![change("nodeGroups/=old/diskSize", json!(50))]),
             vec![r#"UpdateNodegroupVersion POST /clusters/c/node-groups/old/update-version {"version":"1.33"}"#.into()],
@@ -294,7 +294,11 @@ fn creations() {
         "subnets": ["s"], "nodeRole": "arn:r", "imageId": "ami-1", "version": "1.35", "gpu": false, "instanceType": "a",
     });
     let want = "CreateNodegroup POST /clusters/c/node-groups {\"nodeRole\":\"arn:r\",\"nodegroupName\":\"g\",\"subnets\":[\"s\"]}";
-    assert_eq!(lines(&pool(own_image)), [want], "the image says the rest");
+    assert_eq!(
+        lines(&pool(own_image)),
+        [want],
+        "a custom AMI determines the version and AMI type"
+    );
     let own_template = json!({
         "subnets": ["s"], "nodeRole": "arn:r", "instanceType": "a", "launchTemplate": {"id": "lt-1"}, "gpu": false,
     });
@@ -362,21 +366,21 @@ fn what_cannot_be_is_refused_with_its_field() {
                 "launchTemplate",
                 vec![change("nodeGroups/=bare/diskSize", json!(50))],
             ),
-            "nodeGroups[bare].diskSize: the group was made without a launch template",
+            "nodeGroups[bare].diskSize: the node group was created without a launch template",
         ),
         (
             update(
                 "launchTemplate",
                 vec![change("nodeGroups/=own/imageId", json!("ami-1"))],
             ),
-            "nodeGroups[own].imageId: the group's launch template has it",
+            "nodeGroups[own].imageId: is set by a launch template that Evenkeel does not manage",
         ),
         (
             update(
                 "launchTemplate",
                 vec![change("nodeGroups/=spot/instanceType", json!("a"))],
             ),
-            "nodeGroups[spot].instanceType: a group of spot instances",
+            "nodeGroups[spot].instanceType: cannot be set for a Spot node group",
         ),
         (
             pool(json!({"launchTemplate": {"id": "lt"}, "ec2SshKey": "k"})),

@@ -1,4 +1,4 @@
-//! Every call of the table of fields, with the request that it makes.
+//! Checks the GKE request that is built for each call in the config's field table.
 
 use evenkeel_hosted::change::{Change, Path};
 use evenkeel_shared::hosted::{
@@ -176,7 +176,7 @@ fn changes_become_calls() {
                     json!(false),
                 )],
             ),
-            // Regression: what the config does not mention went out as false.
+            // A field that the config omits must keep its value instead of being sent as false.
             r#"POST /c/nodePools/blue:setManagement {"management":{"autoRepair":false,"autoUpgrade":true,"upgradeOptions":{"x":1}}}"#,
         ),
         (
@@ -220,7 +220,7 @@ fn changes_become_calls() {
     }
 }
 
-/// Regression: a credential was told to lack `container.nodePools.create`, which Google does not have.
+/// Errors must name `container.clusters.update`, because Google has no `container.nodePools.create` permission.
 #[test]
 fn pools_need_the_right_to_update_clusters() {
     let name = || "red".to_owned();
@@ -237,7 +237,7 @@ fn pools_need_the_right_to_update_clusters() {
     }
 }
 
-/// Regression: the list was adopted as empty while it was off, and nobody reached the API server when it was on again.
+/// The empty list of disabled authorized networks must not be adopted, or re-enabling them would lock all clients out.
 #[test]
 fn networks_that_are_switched_on_again_have_their_list() {
     let blocks = json!([{"cidrBlock": "10.0.0.0/8", "displayName": "ours"}]);
@@ -273,7 +273,7 @@ fn networks_that_are_switched_on_again_have_their_list() {
     }
 }
 
-/// Paths of the fields that a call changes, with the call.
+/// Collects the path of each updatable field together with the call that updates it.
 fn fields(at: &str, fields: &'static [Field], into: &mut Vec<(String, &'static str)>) {
     for field in fields {
         let at = format!("{at}{}", field.name);
