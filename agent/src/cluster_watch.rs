@@ -1,4 +1,4 @@
-//! The own Cluster object, as it stands in the control plane.
+//! Watches the agent's own Cluster object in the control plane, and detects its deletion.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use crate::{readiness::Vitals, register::is_removal};
 
-/// Follows the own Cluster object.
+/// The event handler for the agent's own Cluster.
 pub struct ClusterSink {
     standing: watch::Sender<Standing>,
     vitals: Arc<Vitals>,
@@ -33,7 +33,9 @@ impl ClusterSink {
             .standing
             .send_if_modified(|standing| !std::mem::replace(&mut standing.removed, true));
         if is_news {
-            tracing::warn!("there is no Cluster of this name any more: the agent reports nothing");
+            tracing::warn!(
+                "the Cluster no longer exists in the control plane, stopping status reports"
+            );
             self.vitals
                 .registered(Some(&format!("the cluster {REMOVED}")));
         }
@@ -41,14 +43,14 @@ impl ClusterSink {
 }
 
 impl Sink<Cluster> for ClusterSink {
-    /// A control plane that lost its store gives out the same revisions again, and a watch from one of them would never tell
-    /// that the Cluster is gone. One object costs little to list.
+    /// A control plane that lost its store reuses resourceVersions, so a resumed watch would never report that the Cluster is
+    /// gone. Listing one object is cheap.
     const RESUMES: bool = false;
 
     async fn take(&mut self, event: Event<Cluster>) {
         match event {
             Event::Restart => self.listed = false,
-            // Whatever its revision: that of an etcd out of a snapshot has gone back.
+            // A listed Cluster is accepted at any resourceVersion, because restoring etcd from a snapshot lowers it.
             Event::Listed(cluster) => {
                 self.listed = true;
                 self.standing
@@ -65,7 +67,7 @@ impl Sink<Cluster> for ClusterSink {
     }
 
     fn trouble(&mut self, failure: &Failure) {
-        tracing::debug!(error = %failure, "the Cluster cannot be watched");
+        tracing::debug!(error = %failure, "failed to watch Cluster");
         if is_removal(failure) {
             self.removed();
         }
@@ -79,7 +81,7 @@ mod tests {
     use super::*;
     use crate::metrics::Metrics;
 
-    /// Regression: an agent that was not there when its Cluster was deleted asked for it for ever.
+    /// An agent that missed the deletion of its Cluster must detect it from the 403, rather than retry forever.
     #[test]
     fn a_refusal_tells_of_the_removal_too() {
         let (standing, known) = watch::channel(Standing {

@@ -1,5 +1,5 @@
-//! The collector's loop: probe, judge, report. Ready waits for nothing else; what else there is to tell of a member is told
-//! as soon as it is known, since nothing is placed there before.
+//! The status collector: probes the member, debounces the result, and writes the Cluster's status. Ready does not wait for the
+//! other fields. Those are written as soon as they are known, because the scheduler needs them to select the cluster.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,10 +26,10 @@ use tokio::{
 
 use crate::{config::Timings, metrics, readiness::Vitals, register::CLUSTERS};
 
-/// Everything is written again this often, changed or not.
+/// The interval at which the full status is written even if it has not changed.
 const REASSERT: Duration = Duration::from_mins(5);
 
-/// When everything was last written, changed or not.
+/// The time of the last full status write.
 #[derive(Default)]
 struct Asserted(Option<Instant>);
 
@@ -38,7 +38,7 @@ impl Asserted {
         self.0.is_none_or(|at| at.elapsed() >= REASSERT)
     }
 
-    /// A write of what changed alone is none of everything.
+    /// Records a write. A partial write does not restart the interval.
     fn written(&mut self, full: bool) {
         if full {
             self.0 = Some(Instant::now());
@@ -46,23 +46,23 @@ impl Asserted {
     }
 }
 
-/// What the collector works with.
+/// The task that probes the member and reports its status.
 pub struct Collector {
     pub control: Caller,
     pub member: kube::Client,
     pub timings: Timings,
     pub findings: Findings,
     pub standing: watch::Sender<Standing>,
-    /// Whether the member is Ready as published, for whoever waits for it.
+    /// Announces whether the Ready condition is True.
     pub ready: watch::Sender<bool>,
     pub vitals: Arc<Vitals>,
 }
 
 impl Collector {
-    /// Probes and reports for ever. Ends only with the task.
+    /// Probes and reports until the task is aborted.
     pub async fn run(mut self) {
         let begin = Instant::now();
-        // Moments are counted from the last transition, so that none lies before zero.
+        // The debouncer's clock starts at the condition's last transition, so that no time is negative.
         let (mut debounce, before) = {
             let standing = self.standing.borrow();
             let condition = standing.cluster.condition(READY);
@@ -108,7 +108,7 @@ impl Collector {
             match self.write(&standing.cluster, &report, full).await {
                 Ok(true) => asserted.written(full),
                 Ok(false) => {}
-                Err(failure) => tracing::warn!(error = %failure, "status not written"),
+                Err(failure) => tracing::warn!(error = %failure, "failed to update Cluster status"),
             }
         }
     }
@@ -123,7 +123,7 @@ impl Collector {
         self.vitals.member(observation.trouble());
     }
 
-    /// Whether anything was written. A conflict is settled once, by reading again; the next tick is the next try.
+    /// Patches the status, and returns whether a write was needed. A conflict is retried once, and then at the next tick.
     async fn write(&self, cluster: &Cluster, report: &Report, full: bool) -> Result<bool, Failure> {
         let name = cluster.name();
         let path = format!("{CLUSTERS}/{name}/status");
@@ -158,7 +158,7 @@ impl Collector {
 mod tests {
     use super::*;
 
-    /// Regression: a member whose status changed every few seconds was never told of in full again.
+    /// The full status must be written periodically even if partial writes happen every few seconds.
     #[tokio::test(start_paused = true)]
     async fn what_changes_all_the_time_is_asserted_in_full_too() {
         let mut asserted = Asserted::default();
@@ -169,6 +169,6 @@ mod tests {
             asserted.written(due);
             tokio::time::sleep(Duration::from_secs(10)).await;
         }
-        assert_eq!(full, 3, "in a quarter of an hour");
+        assert_eq!(full, 3, "full writes in 15 minutes");
     }
 }

@@ -1,4 +1,4 @@
-//! `/healthz`, `/readyz` and `/metrics` over plain HTTP, for whoever runs the agent.
+//! Serves `/healthz`, `/readyz` and `/metrics` over plain HTTP.
 
 use std::{convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -14,11 +14,11 @@ use tokio::{net::TcpListener, sync::Semaphore};
 use crate::readiness::{Check, Vitals};
 
 const HEADER_DEADLINE: Duration = Duration::from_secs(5);
-/// A connection is closed after so long.
+/// The maximum lifetime of a connection.
 const CONNECTION_DEADLINE: Duration = Duration::from_mins(1);
 const CONNECTIONS: usize = 16;
 
-/// Serves for ever. Ends only with the task.
+/// Serves requests until the task is aborted.
 pub async fn serve(listener: TcpListener, vitals: Arc<Vitals>, registry: Arc<Registry>) {
     let room = Arc::new(Semaphore::new(CONNECTIONS));
     let mut connections = tokio::task::JoinSet::new();
@@ -30,7 +30,7 @@ pub async fn serve(listener: TcpListener, vitals: Arc<Vitals>, registry: Arc<Reg
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
             Err(error) => {
-                tracing::warn!(%error, "health endpoint");
+                tracing::warn!(%error, "failed to accept a connection on the health endpoint");
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 continue;
             }
@@ -51,14 +51,14 @@ pub async fn serve(listener: TcpListener, vitals: Arc<Vitals>, registry: Arc<Reg
                 .timer(TokioTimer::new())
                 .header_read_timeout(HEADER_DEADLINE)
                 .serve_connection(TokioIo::new(stream), service);
-            // How a probe's connection ends is the prober's affair.
+            // Connection errors concern only the client, so they are ignored.
             let _ = tokio::time::timeout(CONNECTION_DEADLINE, connection).await;
             drop(permit);
         });
     }
 }
 
-/// Binds, or says what for.
+/// Binds the listener. The error names the flag.
 pub async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     TcpListener::bind(address)
         .await
@@ -73,10 +73,13 @@ fn answer(
     registry: &Registry,
 ) -> Response<Full<Bytes>> {
     if method != Method::GET && method != Method::HEAD {
-        return text(StatusCode::METHOD_NOT_ALLOWED, "only GET\n".to_owned());
+        return text(
+            StatusCode::METHOD_NOT_ALLOWED,
+            "only GET and HEAD are allowed\n".to_owned(),
+        );
     }
     match path {
-        // The process serves; whether it gets its work done is /readyz's matter, and no reason to restart it.
+        // Liveness means only that the process responds. A restart would not fix the failures that /readyz reports.
         "/healthz" | "/livez" => text(StatusCode::OK, "ok".to_owned()),
         "/readyz" => {
             let verbose = query.split('&').any(|part| part.starts_with("verbose"));
@@ -88,7 +91,7 @@ fn answer(
             if prometheus_client::encoding::text::encode(&mut body, registry).is_err() {
                 return text(
                     StatusCode::INTERNAL_SERVER_ERROR,
-                    "not encoded\n".to_owned(),
+                    "failed to encode metrics\n".to_owned(),
                 );
             }
             let mut answer = text(StatusCode::OK, body);
@@ -104,7 +107,7 @@ fn answer(
     }
 }
 
-/// In the form of the Kubernetes API server's own.
+/// Formats the checks like kube-apiserver's `/readyz`.
 fn readiness(checks: &[Check], verbose: bool) -> (StatusCode, String) {
     let well = checks.iter().all(|check| check.trouble.is_none());
     if well && !verbose {

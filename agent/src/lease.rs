@@ -1,4 +1,4 @@
-//! The heartbeat: a Lease in the control plane, renewed whatever the member's state is.
+//! The agent's heartbeat: a Lease in the control plane, which is renewed regardless of the member's health.
 
 use std::{future::Future, time::Duration};
 
@@ -18,18 +18,18 @@ use crate::{
     transport::Channel,
 };
 
-/// At most this share of the interval is added to it.
+/// The maximum jitter, as a fraction of the renewal interval.
 const JITTER: f64 = 0.04;
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 
-/// One renewal, and whom it goes to.
+/// A Lease that can be renewed, and the connection over which it is renewed.
 pub trait Renew {
-    /// Waits until a renewal would go out at once. The token is cancelled when the agent leaves the server that gets it.
+    /// Waits out any reconnect backoff. The returned token is cancelled when the agent leaves the current server.
     fn server(&self) -> impl Future<Output = CancellationToken> + Send;
 
     fn renew(&self, now: Timestamp) -> impl Future<Output = Result<(), Failure>> + Send;
 
-    /// Leaves a server that takes no renewal, if there is another one.
+    /// Switches to another server, if one is available, because the current one does not accept renewals.
     fn go_elsewhere(&self);
 }
 
@@ -38,7 +38,7 @@ pub struct ClusterLease {
     channel: Channel,
     control: Caller,
     cluster: String,
-    /// UID of the Cluster that owns it.
+    /// The UID of the Cluster that owns the Lease.
     owner: String,
     duration: Duration,
 }
@@ -106,7 +106,7 @@ impl Renew for ClusterLease {
                 Ok(())
             }
             Err(failure) => {
-                // A renewal costs the server nothing. One that refuses it is cut off from the others, and says so.
+                // Renewals are cheap for a server, so a 503 means that this replica is isolated from the others.
                 if failure.code() == Some(503) {
                     self.go_elsewhere();
                 }
@@ -117,9 +117,9 @@ impl Renew for ClusterLease {
     }
 }
 
-/// Renews every `interval`, now for the first time, and at once with a server that the agent has come to: nobody else may
-/// know that it was heard at the last one. What fails is tried again within the interval. A server that leaves a renewal
-/// unanswered for as long is left: two that stand still one after the other fit into a grace period. Ends only with the task.
+/// Renews the Lease now and every `interval` until the task is aborted, and retries failures within the interval. It also renews
+/// right after a server switch, because the previous server may not have relayed the last heartbeat. A renewal that hangs for a
+/// whole interval triggers a switch, so that two stalled servers in a row still fit into the grace period.
 pub async fn keep(lease: impl Renew, interval: Duration, metrics: &Metrics) {
     let mut backoff = Backoff::new(RETRY_FIRST.min(interval / 8), interval / 4);
     loop {
@@ -143,7 +143,7 @@ pub async fn keep(lease: impl Renew, interval: Duration, metrics: &Metrics) {
             }
         };
         metrics.lease_renewals.get_or_create(&metrics::FAILED).inc();
-        tracing::debug!(error = %failure, "lease not renewed");
+        tracing::debug!(error = %failure, "failed to renew Lease");
         tokio::time::sleep(backoff.wait()).await;
     }
 }
@@ -156,7 +156,7 @@ mod tests {
 
     use super::*;
 
-    /// Notes when it was asked; fails or hangs while told to.
+    /// Records the time of each renewal. Renewals before `until` fail or hang.
     #[derive(Clone, Default)]
     struct Recorder {
         asked: Arc<Mutex<Vec<Duration>>>,
@@ -226,8 +226,8 @@ mod tests {
         assert!(metrics.lease_renewals.get_or_create(&metrics::OK).get() >= 1);
     }
 
-    /// Regression: an agent that came to another server said so up to an interval later. The first server died with what it
-    /// had heard, the second one stood still meanwhile, and a cluster that was alive was called Unknown.
+    /// The agent must renew right after a server switch. If the first server dies with an unrelayed heartbeat and the second one
+    /// stalls, a delay of one interval is enough to mark a live cluster Unknown.
     #[tokio::test(start_paused = true)]
     async fn whoever_the_agent_comes_to_hears_it_at_once() {
         let recorder = Recorder::default();

@@ -1,8 +1,7 @@
-//! The agent of one member cluster: it enrols with the control plane, reports the member's status, renews its lease,
-//! and brings to the member what was placed there. What goes on at the member itself is `evenkeel_member`'s.
+//! The pull-mode agent of one member cluster. It registers with the control plane, reports the member's status, renews its Lease
+//! and applies its Works. `evenkeel_member` has the status collection and Work delivery, which push mode shares.
 //!
-//! Rules are in files without async; the shells around them read, decide by a rule, and write. [`run`] puts the tasks
-//! together.
+//! Decision logic is in synchronous functions, and async code around it does the I/O. [`run`] starts all tasks.
 
 mod cluster_watch;
 mod collector;
@@ -17,5 +16,5 @@ pub mod run;
 mod transport;
 
 pub use run::{CONTROL_DEADLINE, RunError, run};
-// Simulated fleets go from server to server by the same rule.
+// The fleet simulator uses the same server selection.
 pub use transport::{Choice, Servers, Trouble};

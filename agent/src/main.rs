@@ -1,4 +1,4 @@
-//! `evenkeel-agent`: reads what it is told, and runs until it is told to stop.
+//! The `evenkeel-agent` binary: loads the configuration, and runs the agent until SIGTERM or SIGINT.
 
 use std::{io::IsTerminal, path::PathBuf, process::ExitCode};
 
@@ -11,7 +11,7 @@ use tracing_subscriber::EnvFilter;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// The settings of jemalloc: one arena, which returns freed pages within a second, so that a list of all pods leaves no trace.
+/// The settings of jemalloc: one arena that returns freed pages within a second, so that memory drops after a list of all pods.
 #[expect(unsafe_code, reason = "jemalloc reads its settings from this symbol")]
 #[unsafe(export_name = "_rjem_malloc_conf")]
 static ALLOCATOR_SETTINGS: &u8 =
@@ -52,7 +52,7 @@ fn settings() -> Result<Settings, ConfigError> {
     Settings::new(flags, &surroundings())
 }
 
-/// The one place that looks at variables that are not flags.
+/// Reads the environment variables that do not correspond to flags.
 fn surroundings() -> Surroundings {
     let path = |name: &str| std::env::var_os(name).map(PathBuf::from);
     Surroundings {

@@ -8,10 +8,10 @@ use prometheus_client::{
     registry::Registry,
 };
 
-/// Everything that is counted.
+/// All metrics of the agent.
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
-    /// Of the work at the member.
+    /// The metrics of Work delivery and status collection.
     pub member: evenkeel_member::metrics::Metrics,
     pub probes: Family<Outcome, Counter<u64, AtomicU64>>,
     pub lease_renewals: Family<Outcome, Counter<u64, AtomicU64>>,
@@ -24,47 +24,51 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// New metrics, registered.
+    /// Creates and registers the metrics.
     pub fn new(registry: &mut Registry) -> Self {
         let metrics = Self::default();
         let registry = registry.sub_registry_with_prefix("evenkeel_agent");
         let m = metrics.clone();
         m.member.register_counters(registry);
         m.member.register_sizes(registry);
-        registry.register("probes", "Probes of the member's API server", m.probes);
+        registry.register(
+            "probes",
+            "Health probes of the member cluster's API server, by outcome",
+            m.probes,
+        );
         registry.register(
             "lease_renewals",
-            "Renewals of the member's lease",
+            "Attempts to renew the cluster's heartbeat Lease, by outcome",
             m.lease_renewals,
         );
         registry.register(
             "status_writes",
-            "Writes of the member's status",
+            "Attempts to update the Cluster's status, by outcome",
             m.status_writes,
         );
         registry.register(
             "control_plane_up",
-            "1 while the control plane answers",
+            "1 if the control plane is reachable, otherwise 0",
             m.control_plane_up,
         );
         registry.register(
             "control_plane_losses",
-            "Times that the control plane stopped answering",
+            "Times that the control plane became unreachable",
             m.control_plane_losses,
         );
         registry.register(
             "member_up",
-            "1 while the member's API server is well",
+            "1 if the last health probe of the member cluster's API server succeeded, otherwise 0",
             m.member_up,
         );
         registry.register(
             "certificate_expiry_seconds",
-            "When the agent's certificate ends, in seconds since 1970",
+            "Expiry of the agent's client certificate, as a Unix timestamp in seconds",
             m.certificate_expiry_seconds,
         );
         registry.register(
             "certificate_renewals",
-            "Certificates asked for after the first",
+            "Attempts to renew the agent's client certificate, by outcome",
             m.certificate_renewals,
         );
         metrics

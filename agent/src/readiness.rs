@@ -1,14 +1,14 @@
-//! How the agent itself is doing, for `/readyz`, the metrics and the log: each change is told once.
+//! Tracks the agent's readiness checks for `/readyz` and the metrics, and logs each change in connectivity once.
 
 use jiff::Timestamp;
 use parking_lot::Mutex;
 
 use crate::metrics::Metrics;
 
-/// One thing that must work.
+/// The state of one readiness check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Pulse {
-    /// Not tried yet.
+    /// The check has no result yet.
     Untried,
     Well,
     Ill(String),
@@ -23,7 +23,7 @@ struct State {
     identity: Pulse,
 }
 
-/// Shared by all tasks.
+/// The readiness state and the metrics, which all tasks share.
 #[derive(Debug)]
 pub struct Vitals {
     state: Mutex<State>,
@@ -34,7 +34,7 @@ pub struct Vitals {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Check {
     pub name: &'static str,
-    /// Why not, when not.
+    /// The error message, if the check fails.
     pub trouble: Option<String>,
 }
 
@@ -55,7 +55,7 @@ impl Vitals {
     pub fn control_plane_answered(&self) {
         let mut state = self.state.lock();
         if state.control_plane != Pulse::Well {
-            tracing::info!("the control plane answers");
+            tracing::info!("connected to the control plane");
             state.control_plane = Pulse::Well;
             self.metrics.control_plane_up.set(1);
         }
@@ -70,12 +70,12 @@ impl Vitals {
             }
             _ => {}
         }
-        tracing::warn!(error = why, "the control plane cannot be reached");
+        tracing::warn!(error = why, "failed to reach the control plane");
         state.control_plane = Pulse::Ill(why.to_owned());
         self.metrics.control_plane_up.set(0);
     }
 
-    /// What the last probe of the member saw.
+    /// Records the result of a health probe of the member.
     pub fn member(&self, trouble: Option<&str>) {
         let pulse = trouble.map_or(Pulse::Well, |why| Pulse::Ill(why.to_owned()));
         let mut state = self.state.lock();
@@ -83,9 +83,9 @@ impl Vitals {
             return;
         }
         if let Pulse::Ill(why) = &pulse {
-            tracing::warn!(error = why, "the member is not well");
+            tracing::warn!(error = why, "member cluster failed its health probe");
         } else {
-            tracing::info!("the member is well");
+            tracing::info!("member cluster is healthy");
         }
         self.metrics.member_up.set(i64::from(pulse == Pulse::Well));
         state.member = pulse;
@@ -96,7 +96,7 @@ impl Vitals {
             trouble.map_or(Pulse::Well, |why| Pulse::Ill(why.to_owned()));
     }
 
-    /// There is an identity, good until then.
+    /// Records that the agent has a client certificate with this expiry.
     pub fn identity(&self, expiry: Timestamp) {
         let mut state = self.state.lock();
         state.identity = Pulse::Well;
@@ -110,19 +110,21 @@ impl Vitals {
         self.state.lock().identity = Pulse::Ill(why.to_owned());
     }
 
-    /// Whether the agent can do its work, in parts.
+    /// Returns the results of all readiness checks.
     pub fn checks(&self, now: Timestamp) -> Vec<Check> {
         let state = self.state.lock();
         let check = |name, pulse: &Pulse| Check {
             name,
             trouble: match pulse {
                 Pulse::Well => None,
-                Pulse::Untried => Some("not tried yet".to_owned()),
+                Pulse::Untried => Some("not checked yet".to_owned()),
                 Pulse::Ill(why) => Some(why.clone()),
             },
         };
         let identity = match state.expiry {
-            Some(expiry) if expiry <= now => Pulse::Ill(format!("expired at {expiry}")),
+            Some(expiry) if expiry <= now => {
+                Pulse::Ill(format!("the client certificate expired at {expiry}"))
+            }
             _ => state.identity.clone(),
         };
         vec![

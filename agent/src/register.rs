@@ -1,4 +1,4 @@
-//! The member's Cluster object: made once, taken up again after a restart, never taken from another cluster.
+//! Registers the member's Cluster object: creates it, or reuses it after a restart, but never takes over another cluster's.
 
 use evenkeel_member::client::{Caller, Failure};
 use evenkeel_shared::{
@@ -7,14 +7,14 @@ use evenkeel_shared::{
 };
 use serde_json::{Map, Value, json};
 
-/// Where Cluster objects are.
+/// The API path of Clusters.
 pub const CLUSTERS: &str = "/apis/cluster.karmada.io/v1alpha1/clusters";
 
-/// Why the member is not in the fleet.
+/// An error in registering the member.
 #[derive(Debug, thiserror::Error)]
 pub enum RegisterError {
     #[error(
-        "the name {name} belongs to another cluster of the fleet (id {other}, this member is {own}): give this member \
+        "the name {name} belongs to another cluster (its ID is {other}, this member's is {own}): choose \
          another --cluster-name, or delete the other Cluster first"
     )]
     Taken {
@@ -22,14 +22,14 @@ pub enum RegisterError {
         other: String,
         own: String,
     },
-    #[error("the member's identity (the UID of its namespace kube-system) cannot be read: {0}")]
+    #[error("failed to get the member's cluster ID (the UID of its kube-system namespace): {0}")]
     Member(Failure),
     #[error(
-        "the cluster {REMOVED}: to bring it back, give the agent a new token (`evenkeel-control-plane token create \
+        "the cluster {REMOVED}: to rejoin, give the agent a new token (create one with `evenkeel-control-plane token create \
          --cluster-name {0}`)"
     )]
     Removed(String),
-    #[error("the Cluster cannot be registered: {0}")]
+    #[error("failed to register the Cluster in the control plane: {0}")]
     Control(Failure),
 }
 
@@ -43,16 +43,16 @@ impl RegisterError {
     }
 }
 
-/// Whether the control plane refuses because the cluster was removed after the certificate or the token was given out.
+/// Returns whether a request was rejected because the cluster was removed after the certificate or token was issued.
 pub fn is_removal(failure: &Failure) -> bool {
     matches!(failure, Failure::Refused(status) if status.code == 403 && status.message.contains(REMOVED))
 }
 
-/// What the agent says of its member.
+/// The values that the agent sets in the Cluster's spec.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Facts {
     pub name: String,
-    /// UID of the member's namespace kube-system.
+    /// The UID of the member's kube-system namespace.
     pub id: String,
     pub provider: Option<String>,
     pub region: Option<String>,
@@ -60,17 +60,17 @@ pub struct Facts {
     pub endpoint: String,
 }
 
-/// What is to be done in the control plane.
+/// The action that registers the Cluster.
 #[derive(Debug, PartialEq)]
 enum Step {
     Create(Box<Cluster>),
-    /// A merge patch.
+    /// Updates the Cluster with this merge patch.
     Adjust(Value),
     Nothing,
     Refuse(String),
 }
 
-/// Only what the agent was told is set; what it was not told stays.
+/// Plans the registration. Fields whose flags are unset keep their current values.
 fn step(existing: Option<&Cluster>, facts: &Facts) -> Step {
     let Some(existing) = existing else {
         return Step::Create(Box::new(Cluster::new(
@@ -120,7 +120,7 @@ fn step(existing: Option<&Cluster>, facts: &Facts) -> Step {
     }
 }
 
-/// The UID of the member's namespace kube-system.
+/// Returns the member's cluster ID, which is the UID of its kube-system namespace.
 pub async fn member_id(member: &Caller) -> Result<String, RegisterError> {
     let namespace: Value = member
         .get("/api/v1/namespaces/kube-system")
@@ -129,13 +129,13 @@ pub async fn member_id(member: &Caller) -> Result<String, RegisterError> {
     match namespace["metadata"]["uid"].as_str() {
         Some(uid) if !uid.is_empty() => Ok(uid.to_owned()),
         _ => Err(RegisterError::Member(Failure::Garbled(
-            "it has no UID".to_owned(),
+            "the namespace has no UID".to_owned(),
         ))),
     }
 }
 
-/// The Cluster as it was registered before, when the member does not answer now: its identity cannot be compared, but
-/// the agent's certificate is for this Cluster only.
+/// Returns the already registered Cluster if `error` means that the member is unavailable. The cluster ID cannot be compared
+/// then, but the agent's certificate is valid only for this Cluster.
 pub async fn known(
     control: &Caller,
     name: &str,
@@ -151,7 +151,7 @@ pub async fn known(
     }
 }
 
-/// Brings the Cluster object in line with the facts, once.
+/// Makes one attempt to create or update the Cluster.
 pub async fn register(control: &Caller, facts: &Facts) -> Result<Cluster, RegisterError> {
     let path = format!("{CLUSTERS}/{}", facts.name);
     let refused = |failure| RegisterError::of(&facts.name, failure);
@@ -205,7 +205,7 @@ mod tests {
     #[test]
     fn only_what_was_told_and_differs_is_changed() {
         let mut existing = made();
-        existing.spec.provider = "set by somebody".into();
+        existing.spec.provider = "set by an administrator".into();
         existing.spec.region = "us".into();
         existing.spec.zone = "us-1".into();
         existing.spec.zones = vec![];

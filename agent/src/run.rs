@@ -1,5 +1,5 @@
-//! From settings to a running agent: identity, registration, then every task at once, until it is told to stop. When its
-//! Cluster is gone it begins anew with the registration, and where it is let in no more it waits for another token.
+//! The agent's lifecycle: obtains an identity, registers the Cluster, and runs all tasks until shutdown. If the Cluster
+//! disappears, the agent registers again. If the control plane rejects that, the agent waits for a new bootstrap token.
 
 use std::{convert::Infallible, future::Future, sync::Arc, time::Duration};
 
@@ -33,18 +33,18 @@ use crate::{
     transport::{Channel, MemberError, connect_member},
 };
 
-/// For an answer of the control plane.
+/// The timeout of a request to the control plane.
 pub const CONTROL_DEADLINE: Duration = Duration::from_secs(15);
 const MEMBER_DEADLINE: Duration = Duration::from_secs(30);
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 const RETRY_MOST: Duration = Duration::from_secs(30);
-/// Between the end of a Cluster and the next registration, the first time and at most: whoever removed it has said so by then.
+/// The backoff between the Cluster's disappearance and the next registration, so that a deliberate removal is recorded first.
 const PAUSE_FIRST: Duration = Duration::from_secs(10);
 const PAUSE_MOST: Duration = Duration::from_mins(5);
-/// The pod's namespace, where its Secret is.
+/// The file with the pod's namespace, which holds the identity Secret.
 const NAMESPACE_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
 
-/// Why the agent ends by itself. All of it is a matter of what it was told.
+/// A fatal error, which is usually caused by the configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
     #[error(transparent)]
@@ -55,14 +55,14 @@ pub enum RunError {
     Register(#[from] RegisterError),
     #[error(transparent)]
     Health(std::io::Error),
-    #[error("the pod's namespace cannot be read from {NAMESPACE_FILE}: {0}")]
+    #[error("failed to read the pod's namespace from {NAMESPACE_FILE}: {0}")]
     Namespace(std::io::Error),
-    #[error("a task ended: {0}")]
+    #[error("a background task exited unexpectedly: {0}")]
     Task(String),
 }
 
-/// Runs until `stop`. A control plane or a member that is away is waited for; only what cannot work until somebody
-/// changes the settings is an error.
+/// Runs the agent until `stop` is cancelled. It retries while the control plane or the member is unavailable, and returns an
+/// error only if a retry cannot succeed.
 pub async fn run(settings: Settings, stop: CancellationToken) -> Result<(), RunError> {
     let mut registry = Registry::default();
     let vitals = Arc::new(Vitals::new(Metrics::new(&mut registry)));
@@ -70,7 +70,7 @@ pub async fn run(settings: Settings, stop: CancellationToken) -> Result<(), RunE
         .await
         .map_err(RunError::Health)?;
     let address = listener.local_addr().unwrap_or(settings.health_bind);
-    tracing::info!(%address, "health endpoint");
+    tracing::info!(%address, "serving /healthz, /readyz and /metrics");
     let mut tasks = JoinSet::new();
     tasks.spawn(health::serve(
         listener,
@@ -82,20 +82,20 @@ pub async fn run(settings: Settings, stop: CancellationToken) -> Result<(), RunE
         outcome = work(&settings, &vitals) => outcome.map(|never| match never {}),
         Some(ended) = tasks.join_next() => Err(ended_early(ended)),
     };
-    tracing::info!("stopping");
+    tracing::info!("shutting down");
     tasks.shutdown().await;
     outcome
 }
 
-/// Every task goes on for as long as it is let.
+/// Returns the error for a background task that exited, which no task should do before shutdown.
 fn ended_early(ended: Result<(), JoinError>) -> RunError {
     RunError::Task(match ended {
-        Ok(()) => "it returned".to_owned(),
+        Ok(()) => "the task returned".to_owned(),
         Err(error) => error.to_string(),
     })
 }
 
-/// Tries until it works or cannot; waits longer each time.
+/// Retries with exponential backoff until the attempt succeeds or fails permanently.
 async fn until_done<T, E, F>(
     what: &'static str,
     is_final: impl Fn(&E) -> bool,
@@ -115,14 +115,14 @@ where
                 let wait = backoff.wait();
                 let text = error.to_string();
                 tell(&text);
-                tracing::warn!(error = text, retry_in = ?wait, "{what}: not yet");
+                tracing::warn!(error = text, retry_in = ?wait, "failed to {what}, retrying");
                 tokio::time::sleep(wait).await;
             }
         }
     }
 }
 
-/// All that the agent does, for as long as it can.
+/// Obtains an identity and runs the agent, and rejoins after a removal. Returns only on a fatal error.
 async fn work(settings: &Settings, vitals: &Arc<Vitals>) -> Result<Infallible, RunError> {
     let (member, endpoint) = connect_member(&settings.member).await?;
     let member = Caller::new(member, MEMBER_DEADLINE);
@@ -181,8 +181,8 @@ async fn work(settings: &Settings, vitals: &Arc<Vitals>) -> Result<Infallible, R
             Err(RunError::Register(removed @ RegisterError::Removed(_))) => removed,
             Err(error) => return Err(error),
         };
-        // The identity is from before the removal; the token may be newer.
-        tracing::warn!(%removed, "looking for a token that was not tried");
+        // The certificate predates the removal, but the token may be newer.
+        tracing::warn!(%removed, "cluster removed, checking for a new bootstrap token");
         identity = match comeback.identity(membership.has_reported).await {
             Some(identity) => identity,
             None => return Err(removed.into()),
@@ -191,7 +191,7 @@ async fn work(settings: &Settings, vitals: &Arc<Vitals>) -> Result<Infallible, R
     }
 }
 
-/// The member's place in the fleet, under one identity after the other.
+/// The member's registration in the fleet, which lasts across changes of identity.
 struct Membership<'a> {
     settings: &'a Settings,
     vitals: Arc<Vitals>,
@@ -199,18 +199,18 @@ struct Membership<'a> {
     control: Caller,
     member: Caller,
     endpoint: http::Uri,
-    /// Whether it has been of the fleet since the agent was started.
+    /// Whether the member has been registered since the agent started.
     has_reported: bool,
 }
 
 impl Membership<'_> {
-    /// Registers the member and reports. A Cluster that is gone is registered again: the control plane refuses that where
-    /// somebody deleted it, and not where its store was lost.
+    /// Registers the member and runs its tasks. If the Cluster disappears, it is registered again. The control plane rejects that
+    /// after a deliberate deletion, and accepts it after a loss of its store.
     async fn keep(&mut self) -> Result<Infallible, RunError> {
         let mut pause = Backoff::new(PAUSE_FIRST, PAUSE_MOST);
         loop {
             let cluster = self.register().await?;
-            tracing::info!(cluster = self.settings.cluster, "registered");
+            tracing::info!(cluster = self.settings.cluster, "cluster registered");
             self.vitals.registered(None);
             self.has_reported = true;
             let since = Instant::now();
@@ -220,7 +220,7 @@ impl Membership<'_> {
                 () = removal(standing) => {}
                 Some(ended) = tasks.join_next() => return Err(ended_early(ended)),
             }
-            // What was placed in the member stays as it is.
+            // The objects that were applied to the member are left in place.
             tasks.shutdown().await;
             if since.elapsed() > PAUSE_MOST {
                 pause.reset();
@@ -234,7 +234,7 @@ impl Membership<'_> {
             settings, control, ..
         } = self;
         until_done(
-            "registration",
+            "register the cluster",
             |error| {
                 matches!(
                     error,
@@ -245,7 +245,7 @@ impl Membership<'_> {
             || async {
                 let id = match member_id(&self.member).await {
                     Ok(id) => id,
-                    // A member that is down after a restart is reported as such, by an agent that was let in before.
+                    // An agent that registered earlier continues without the ID, so that it can report the member as down.
                     Err(error) => match known(control, &settings.cluster, &error).await? {
                         Some(cluster) => return Ok(cluster),
                         None => return Err(error),
@@ -265,7 +265,7 @@ impl Membership<'_> {
         .await
     }
 
-    /// Starts everything that goes on for as long as the member is of the fleet; what is known of that.
+    /// Spawns the tasks that run while the member is registered, and returns a receiver for the Cluster's state.
     fn report(&self, tasks: &mut JoinSet<()>, cluster: Cluster) -> watch::Receiver<Standing> {
         let Self {
             settings,
@@ -328,11 +328,11 @@ async fn heartbeat(lease: ClusterLease, interval: Duration, metrics: Metrics) {
     lease::keep(lease, interval, &metrics).await;
 }
 
-/// Until the member is no longer of the fleet.
+/// Waits until the Cluster is removed.
 async fn removal(mut standing: watch::Receiver<Standing>) {
     let heard = standing.wait_for(|standing| standing.removed).await.is_ok();
     if !heard {
-        // Whoever would tell has ended, which is an error of its own.
+        // The tasks that hold the senders have exited, which the caller reports as an error.
         std::future::pending::<()>().await;
     }
 }

@@ -1,4 +1,4 @@
-//! How much memory a large member takes: 5,000 nodes and 150,000 pods, decoded from JSON into the census.
+//! Measures the memory that the node and pod cache needs for a large member: 5,000 nodes and 150,000 pods, decoded from JSON.
 //!
 //! `cargo run --release -p evenkeel-member --example census`
 
@@ -16,10 +16,10 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 const NODES: u32 = 5_000;
 const PODS: u32 = 150_000;
-/// Different requests among the pods.
+/// The number of distinct resource requests among the pods.
 const SHAPES: u32 = 400;
 
-/// Resident memory of this process in kB.
+/// Returns the resident memory of this process in kB.
 fn resident() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     status

@@ -1,10 +1,10 @@
-//! Waiting longer after each failure, never the same for two agents.
+//! Exponential backoff with jitter.
 
 use std::time::Duration;
 
 use evenkeel_shared::backoff;
 
-/// Doubles from `first` to `most`; each wait is drawn from the upper half, so that agents do not come back together.
+/// A delay that doubles from `initial` to `max`. Each delay is drawn from its upper half, so that agents do not retry together.
 #[derive(Clone, Debug)]
 pub struct Backoff {
     first: Duration,
@@ -21,20 +21,20 @@ impl Backoff {
         }
     }
 
-    /// The wait before the next try.
+    /// Returns the delay before the next attempt, and counts a failure.
     pub fn wait(&mut self) -> Duration {
         let whole = backoff::exponential(self.first, self.most, self.failures);
         self.failures = self.failures.saturating_add(1);
         whole.mul_f64(rand::random_range(0.5..=1.0))
     }
 
-    /// It worked: the next failure waits the first time again.
+    /// Returns to the initial delay, after a success.
     pub fn reset(&mut self) {
         self.failures = 0;
     }
 }
 
-/// `period` and up to `share` of it more.
+/// Returns `period` plus a random jitter of up to `fraction` of it.
 pub fn jittered(period: Duration, share: f64) -> Duration {
     period.mul_f64(1.0 + share * rand::random_range(0.0..=1.0))
 }

@@ -1,4 +1,4 @@
-//! One request, one answer, within a deadline.
+//! A JSON client for a Kubernetes API server, with a timeout on every request.
 
 use std::{error::Error, time::Duration};
 
@@ -8,28 +8,28 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::response::ask;
 
-/// Why a request did not do what it should.
+/// The error of a request to an API server.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Failure {
-    /// The server answered, and refused.
+    /// The server responded with an error status.
     #[error("{} ({} {})", .0.message, .0.code, .0.reason)]
     Refused(Box<Status>),
-    /// There was no answer.
-    #[error("no answer: {0}")]
+    /// A connection or transport error prevented a response.
+    #[error("no response: {0}")]
     Silent(String),
-    /// There was no answer in time.
-    #[error("no answer within {}", humantime::format_duration(*.0))]
+    /// The request timed out.
+    #[error("no response within {}", humantime::format_duration(*.0))]
     Late(Duration),
-    /// The answer was not what was asked for.
-    #[error("not understood: {0}")]
+    /// The request could not be encoded, or the response could not be decoded or was too large.
+    #[error("invalid request or response: {0}")]
     Garbled(String),
-    /// The server did not say what it serves of this group, so that there is no path to ask for.
-    #[error("it is not known what is served of {0:?}")]
+    /// API discovery failed for this group, so the request path is unknown.
+    #[error("API discovery is incomplete for group {0:?}")]
     Unread(String),
 }
 
 impl Failure {
-    /// The HTTP status of a refusal.
+    /// Returns the HTTP status code if the server rejected the request.
     pub fn code(&self) -> Option<u16> {
         match self {
             Self::Refused(status) => Some(status.code),
@@ -41,8 +41,8 @@ impl Failure {
         self.code() == Some(404)
     }
 
-    /// Whether there is no object of this name, rather than no such path: a kind that is served no more, or in another
-    /// version, may have left some.
+    /// Returns whether this is a 404 for the named object rather than for its path. A kind that is not served at this path may
+    /// still have objects, for example in another version.
     pub fn lacks(&self, name: &str) -> bool {
         matches!(self, Self::Refused(status)
             if status.code == 404 && status.details.as_ref().is_some_and(|about| about.name == name))
@@ -52,7 +52,7 @@ impl Failure {
         self.code() == Some(409)
     }
 
-    /// Whether the same request may well succeed later: nobody answered, or the server is overloaded or unwell.
+    /// Returns whether the error is transient: no response, incomplete discovery, status 429 or a 5xx status.
     pub fn is_passing(&self) -> bool {
         match self {
             Self::Refused(status) => status.code == 429 || status.code >= 500,
@@ -74,7 +74,7 @@ impl From<kube::Error> for Failure {
     }
 }
 
-/// An error and its causes in one line, without repeating what a cause says already.
+/// Formats an error and its sources as one line, and skips sources whose text is already included.
 pub fn chain(error: &(dyn Error + 'static)) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
@@ -89,7 +89,7 @@ pub fn chain(error: &(dyn Error + 'static)) -> String {
     text
 }
 
-/// A client with a deadline.
+/// A client that applies a timeout to every request.
 #[derive(Clone)]
 pub struct Caller {
     client: kube::Client,
@@ -129,7 +129,7 @@ impl Caller {
             .await
     }
 
-    /// `None`: it is not there.
+    /// Gets an object, or returns `None` on a 404.
     pub async fn find<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Failure> {
         match self.get(path).await {
             Ok(object) => Ok(Some(object)),
@@ -147,7 +147,7 @@ impl Caller {
             .await
     }
 
-    /// A JSON merge patch, in the agent's name.
+    /// Sends a JSON merge patch with the agent's field manager.
     pub async fn merge<B: Serialize, T: DeserializeOwned>(
         &self,
         path: &str,
@@ -161,7 +161,7 @@ impl Caller {
         self.send(Method::PATCH, &path, kind, encode(body)?).await
     }
 
-    /// A server-side apply, in the agent's name.
+    /// Sends a server-side apply with the agent's field manager.
     pub async fn apply<B: Serialize, T: DeserializeOwned>(
         &self,
         path: &str,
@@ -192,7 +192,7 @@ impl Caller {
         self.send(Method::PATCH, &path, kind, encode(body)?).await
     }
 
-    /// Deletes, with what it owns, in the background. Something that is gone already counts as deleted.
+    /// Deletes an object with the given DeleteOptions. A 404 counts as success.
     pub async fn delete<B: Serialize>(&self, path: &str, options: &B) -> Result<(), Failure> {
         let answer: Result<serde::de::IgnoredAny, Failure> = self
             .send(Method::DELETE, path, "application/json", encode(options)?)

@@ -1,4 +1,4 @@
-//! A server in memory for tests: objects by path, just enough of the verbs, and a log of what was asked.
+//! An in-memory API server for tests. It stores objects by path, implements a few verbs, and logs writes.
 
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::client::Caller;
 
-/// Shared by the client and the test.
+/// A handle to the server, shared by the client and the test.
 #[derive(Clone, Default)]
 pub struct Fake(Arc<Mutex<State>>);
 
@@ -19,25 +19,25 @@ pub struct Fake(Arc<Mutex<State>>);
 struct State {
     objects: BTreeMap<String, Value>,
     version: u64,
-    /// `METHOD path`, without queries, writes only.
+    /// The write requests, as `METHOD path` without the query.
     writes: Vec<String>,
-    /// Every request is answered with this status.
+    /// If set, every request fails with this status.
     broken: Option<u16>,
-    /// Every apply is refused with this status, and quoted.
+    /// If set, every apply fails with this status and a message that quotes the request's data.
     quoting: Option<u16>,
-    /// Paths that begin so are not served.
+    /// Paths with this prefix are not served.
     withdrawn: Option<String>,
-    /// By path: a field that others hold, and what is said of them. An apply that is not forced fails for it.
+    /// For each path, a field that another manager owns and the conflict message. An apply fails on it unless it is forced.
     held: BTreeMap<String, (String, String)>,
 }
 
 impl Fake {
-    /// Puts an object there, as if somebody else had made it.
+    /// Stores an object as another client would.
     pub fn put(&self, path: &str, object: Value) {
         self.0.lock().store(path, object);
     }
 
-    /// Puts an object there as it was, with the version that it had.
+    /// Stores an object with its original resourceVersion, as a restore from a backup would.
     pub fn restore(&self, path: &str, object: Value) {
         self.0.lock().objects.insert(path.to_owned(), object);
     }
@@ -46,7 +46,7 @@ impl Fake {
         self.0.lock().objects.get(path).cloned()
     }
 
-    /// What was written since the last call.
+    /// Returns the writes since the last call.
     pub fn writes(&self) -> Vec<String> {
         std::mem::take(&mut self.0.lock().writes)
     }
@@ -59,12 +59,12 @@ impl Fake {
         self.0.lock().quoting = Some(status);
     }
 
-    /// Stops to serve everything below a path; what is there stays.
+    /// Stops serving all paths with this prefix. The stored objects are kept.
     pub fn withdraw(&self, root: &str) {
         self.0.lock().withdrawn = Some(root.to_owned());
     }
 
-    /// Others hold a field of an object from now on.
+    /// Makes another field manager own a field of an object.
     pub fn hold(&self, path: &str, field: &str, message: &str) {
         let held = (field.to_owned(), message.to_owned());
         self.0.lock().held.insert(path.to_owned(), held);
@@ -126,7 +126,7 @@ impl State {
         object
     }
 
-    /// What an apply that meets another holder is told. One that is forced takes the field.
+    /// Returns the conflict response for an apply of a field that another manager owns. A forced apply takes over the field.
     fn conflict(&mut self, path: &str, kind: &str, forced: bool) -> Option<(u16, Value)> {
         if !kind.contains("apply") {
             return None;
@@ -141,7 +141,7 @@ impl State {
         Some((code, status))
     }
 
-    /// The namespace of an object's path, when it is not there.
+    /// Returns the namespace in an object's path if that namespace does not exist.
     fn lacks_namespace(&self, path: &str) -> Option<String> {
         let (_, rest) = path.split_once("/namespaces/")?;
         let (name, _) = rest.split_once('/')?;
@@ -214,7 +214,7 @@ impl State {
     }
 }
 
-/// A JSON merge patch.
+/// Applies a JSON merge patch.
 fn merge(object: &mut Value, patch: &Value) {
     let Value::Object(patch) = patch else {
         *object = patch.clone();

@@ -1,4 +1,4 @@
-//! From the JSON that a server sent to a value. Every answer is decoded here.
+//! Decodes JSON responses. Every response from an API server goes through this module.
 
 use std::borrow::Cow;
 
@@ -6,16 +6,16 @@ use serde::de::DeserializeOwned;
 
 use crate::client::Failure;
 
-/// serde_json takes the string behind this key for more JSON, with a new limit of depth each time, until the stack ends.
+/// serde_json parses the string under this key as nested JSON with a fresh depth limit, which allows a stack overflow.
 const RESERVED: &str = "$serde_json::private::RawValue";
 
-/// Decodes. A key that is [`RESERVED`] is read with `_` at its end: were it refused, whoever may write one pod could make
-/// the list of all pods unreadable.
+/// Decodes JSON, and appends `_` to any key that equals [`RESERVED`]. Rejecting the key would let any user who can write one pod
+/// make the list of all pods unreadable.
 pub fn decode<T: DeserializeOwned>(text: &[u8]) -> Result<T, Failure> {
     serde_json::from_slice(&renamed(text)).map_err(|error| Failure::Garbled(error.to_string()))
 }
 
-/// The text without reserved keys. It is copied only if it has one.
+/// Renames reserved keys. The text is copied only if it contains one.
 fn renamed(text: &[u8]) -> Cow<'_, [u8]> {
     // Any other spelling of the key has an escape of this form.
     let is_plain = |text: &str| !text.contains(RESERVED) && !text.contains("\\u00");
@@ -50,7 +50,7 @@ fn renamed(text: &[u8]) -> Cow<'_, [u8]> {
     Cow::Owned(copy)
 }
 
-/// Of a string with its quotes.
+/// Returns whether a JSON string, including its quotes, is the reserved key.
 fn is_reserved(string: &[u8]) -> bool {
     matches!(string, [_, b'$' | b'\\', ..])
         && serde_json::from_slice::<String>(string).is_ok_and(|key| key == RESERVED)

@@ -1,14 +1,14 @@
-//! What goes on at one member cluster, whoever looks after it: its agent, or the control plane where there is none. Its nodes and
-//! pods are counted, what it serves is known, and what is placed there is brought to it and reported on.
+//! Status collection and Work delivery for one member cluster. The agent runs it in pull mode, and the control plane in push
+//! mode. It caches nodes and pods, runs API discovery, applies Works and reports their status.
 //!
-//! - [`member`]: all of it together
-//! - [`status`]: what is found out and told
-//! - [`deliver`]: brings Works to it
-//! - [`watcher`]: list, then watch, for ever
-//! - [`client`]: one request, one answer
+//! - [`member`]: starts all tasks for one member
+//! - [`status`]: collects the Cluster's status and topology
+//! - [`deliver`]: the Work controller
+//! - [`watcher`]: the list-and-watch loop
+//! - [`client`]: single API requests with a timeout
 //!
-//! Rules are in files without async; the shells around them read, decide by a rule, and write. Who is asked, and as whom, is for
-//! whoever makes the clients.
+//! Decision logic is in synchronous functions, and async code around it does the I/O. The caller builds the clients, and so
+//! chooses the servers and the credentials.
 
 pub mod backoff;
 pub mod client;

@@ -1,4 +1,4 @@
-//! All that goes on at one member.
+//! Starts the watches, API discovery, the topology reporter and the Work controller for one member.
 
 use std::{sync::Arc, time::Duration};
 
@@ -27,24 +27,24 @@ use crate::{
     watcher::{Target, follow},
 };
 
-/// A member, and what is needed to look after it.
+/// The clients and settings that are needed to manage one member.
 pub struct Site {
-    /// Its name in the fleet.
+    /// The name of the member's Cluster.
     pub cluster: String,
     pub control: Caller,
     pub member: Caller,
-    /// Its Cluster object.
+    /// The current Cluster object.
     pub standing: watch::Receiver<Standing>,
-    /// Whether it is Ready as published: Works that failed are tried again when it turns so.
+    /// Whether the Cluster's Ready condition is True. Failed Works are retried when it becomes True.
     pub ready: watch::Receiver<bool>,
-    /// Node labels that are reported beside the usual ones.
+    /// The node labels that are reported in addition to the default topology labels.
     pub topology_keys: Vec<String>,
-    /// How often it is told what its nodes are like.
+    /// The interval between topology reports.
     pub period: Duration,
     pub metrics: Metrics,
 }
 
-/// What is known of a member by now.
+/// The cached nodes, pods and API discovery data from which a Cluster's status is computed.
 pub struct Findings {
     census: Arc<Mutex<Census>>,
     served: watch::Receiver<Served>,
@@ -53,7 +53,7 @@ pub struct Findings {
 }
 
 impl Site {
-    /// Starts everything that goes on for as long as the member is looked after: until `tasks` end.
+    /// Spawns all tasks for the member into `tasks`. They run until they are aborted.
     pub fn open(self, tasks: &mut JoinSet<()>) -> Findings {
         let Self {
             cluster,
@@ -123,12 +123,12 @@ impl Site {
 }
 
 impl Findings {
-    /// Whether everything was read once.
+    /// Returns whether API discovery and the first lists of nodes and pods have completed.
     pub fn is_complete(&self) -> bool {
         self.served.borrow().known && *self.counted.borrow()
     }
 
-    /// Until it serves something else, or all of it was counted.
+    /// Waits until the discovery data changes or the node and pod cache has synced.
     pub async fn changed(&mut self) {
         tokio::select! {
             Ok(()) = self.served.changed() => {}
@@ -137,7 +137,7 @@ impl Findings {
         }
     }
 
-    /// Everything but Ready, as far as it is known.
+    /// Returns the Cluster's status fields that are known so far, except for the Ready condition.
     pub fn report(&self, cluster: &Cluster, now: Timestamp) -> Report {
         let served = self.served.borrow().clone();
         let census = self.census.lock();

@@ -1,4 +1,4 @@
-//! What is counted of the work at a member.
+//! Metrics of Work delivery and status collection.
 
 use std::sync::atomic::{AtomicI64, AtomicU64};
 
@@ -8,18 +8,18 @@ use prometheus_client::{
     registry::Registry,
 };
 
-/// Whether something worked.
+/// The `outcome` label of a counter.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct Outcome {
     pub outcome: &'static str,
 }
 
-/// It did.
+/// The label of a successful operation.
 pub const OK: Outcome = Outcome { outcome: "ok" };
-/// It did not.
+/// The label of a failed operation.
 pub const FAILED: Outcome = Outcome { outcome: "failed" };
 
-/// Everything that is counted.
+/// The metrics of one member, or of all push-mode members.
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
     pub works: Family<Outcome, Counter<u64, AtomicU64>>,
@@ -31,30 +31,30 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// Registers what can be counted over several members.
+    /// Registers the counters, which several members can share.
     pub fn register_counters(&self, registry: &mut Registry) {
         let m = self.clone();
-        registry.register("works", "Works brought to the member", m.works);
+        registry.register("works", "Work reconciles, by outcome", m.works);
         registry.register(
             "drift_corrections",
-            "Objects in the member that were changed or deleted by others and set right",
+            "Times that a managed object was changed or deleted in the member cluster and queued to be reapplied",
             m.drift_corrections,
         );
         registry.register(
             "watches_reopened",
-            "Watches that ended and were opened again",
+            "Watches that were restarted after a timeout or an error",
             m.watches_reopened,
         );
     }
 
-    /// Registers what is of one member.
+    /// Registers the gauges, which describe a single member.
     pub fn register_sizes(&self, registry: &mut Registry) {
         let m = self.clone();
-        registry.register("nodes", "Nodes of the member", m.nodes);
-        registry.register("pods", "Pods of the member", m.pods);
+        registry.register("nodes", "Nodes in the member cluster", m.nodes);
+        registry.register("pods", "Pods in the member cluster", m.pods);
         registry.register(
             "placed_objects",
-            "Objects in the member that Works placed there",
+            "Objects in the member cluster that are managed by Works",
             m.placed_objects,
         );
     }

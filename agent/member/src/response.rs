@@ -1,4 +1,4 @@
-//! Reading a whole answer, up to a size. kube's client reads whatever comes; in all else this does as it does.
+//! Reads a response body with a size limit, which kube's client lacks. In all other respects it behaves like kube's client.
 
 use futures::StreamExt;
 use http::{Request, Response, StatusCode};
@@ -7,10 +7,10 @@ use serde::de::DeserializeOwned;
 
 use crate::{client::Failure, json::decode};
 
-/// In bytes. No object is larger, nor the discovery of ten thousand kinds, with room to spare.
+/// The maximum response size in bytes. It is well above the size of any object, or of the discovery of ten thousand kinds.
 pub const LARGEST: usize = 16 * 1024 * 1024;
 
-/// Sends a request and decodes its answer. The deadline is the caller's.
+/// Sends a request and decodes the response. The caller applies the timeout.
 pub async fn ask<T: DeserializeOwned>(
     client: &kube::Client,
     request: Request<Vec<u8>>,
@@ -24,7 +24,7 @@ pub async fn ask<T: DeserializeOwned>(
     decode(text.as_bytes())
 }
 
-/// The whole body. A refusal that is too long is still a refusal, with its code.
+/// Reads the whole body. An oversized error response is still reported with its status code.
 pub async fn read(answer: Response<Body>) -> Result<Vec<u8>, Failure> {
     let code = answer.status();
     let mut body = http_body_util::BodyDataStream::new(answer.into_body());
@@ -32,7 +32,7 @@ pub async fn read(answer: Response<Body>) -> Result<Vec<u8>, Failure> {
     while let Some(bytes) = body.next().await {
         let bytes = bytes?;
         if text.len() + bytes.len() > LARGEST {
-            let why = format!("an answer of more than {LARGEST} bytes");
+            let why = format!("the response has more than {LARGEST} bytes");
             return Err(if is_refusal(code) {
                 refusal(code, why.as_bytes(), "Unknown")
             } else {
@@ -44,7 +44,7 @@ pub async fn read(answer: Response<Body>) -> Result<Vec<u8>, Failure> {
     Ok(text)
 }
 
-/// The Status in a body. Any other text, such as a proxy's, becomes the message of one with this code and reason.
+/// Decodes the Status in an error body. Other text, such as a proxy's, becomes the message of a Status with this code and reason.
 pub fn refusal(code: StatusCode, text: &[u8], reason: &str) -> Failure {
     let status = decode(text).unwrap_or_else(|_| {
         Status::failure(String::from_utf8_lossy(text).trim(), reason).with_code(code.as_u16())

@@ -1,36 +1,36 @@
-//! The flags, their environment variables and the configuration file: one list of names for all three.
+//! The command-line flags. Environment variables and the configuration file use the same names.
 
 use std::{net::SocketAddr, path::PathBuf, str::FromStr, time::Duration};
 
 use clap::{Args, Parser, ValueEnum};
 use serde::Deserialize;
 
-/// The agent of one member cluster of an Evenkeel fleet.
+/// Connects one member cluster to an Evenkeel control plane in pull mode.
 ///
-/// It dials out to the control plane, so the member needs no open port: it enrols with a bootstrap token, reports the
-/// member's status, renews the member's lease, and applies in the member what the control plane placed there.
+/// The agent registers the cluster with a bootstrap token, reports its status, renews its Lease as a heartbeat, and applies
+/// its Works. All connections are outbound, so the member cluster needs no open port.
 #[derive(Parser, Debug)]
 #[command(
     name = "evenkeel-agent",
     version,
     max_term_width = 110,
-    after_help = "Every flag has an environment variable: EVENKEEL_AGENT_ and the flag's name in capitals, dashes as \
-underscores.\nA file given by --config holds the same names in YAML. A flag wins over its variable, a variable over the \
-file.\n\nExample:\n  evenkeel-agent --server https://10.0.0.1:6443 --token abcdef.0123456789abcdef \\\n    --ca-pin \
-sha256:… --cluster-name member1 --kubeconfig member1.kubeconfig --identity-dir /var/lib/evenkeel-agent"
+    after_help = "Every flag has an environment variable, such as EVENKEEL_AGENT_CLUSTER_NAME for --cluster-name.\n\
+    Flags override environment variables, which override the --config file.\n\nExample:\n  \
+    evenkeel-agent --server https://10.0.0.1:6443 --token abcdef.0123456789abcdef \\\n    --ca-pin sha256:… \
+    --cluster-name member1 --kubeconfig member1.kubeconfig \\\n    --identity-dir /var/lib/evenkeel-agent"
 )]
 pub struct Command {
-    /// A YAML file that holds any of the flags below by name.
+    /// YAML configuration file whose keys are the flag names without the leading dashes.
     #[arg(long, env = "EVENKEEL_AGENT_CONFIG", value_name = "FILE")]
     pub config: Option<PathBuf>,
     #[command(flatten)]
     pub flags: Flags,
 }
 
-/// Anything longer cannot be added to every moment.
+/// The limit that keeps the sum of an instant and a duration from overflowing.
 const LONGEST: Duration = Duration::from_hours(366 * 24);
 
-/// A duration as people write it (`10s`, `1m30s`), of at most a year.
+/// A duration such as `10s` or `1m30s`, of at most one year.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub struct Span(pub Duration);
@@ -58,23 +58,23 @@ impl TryFrom<String> for Span {
     }
 }
 
-/// How log lines look.
+/// The log output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
     /// One JSON object per line.
     Json,
 }
 
-/// Everything that can be set. All optional here: what is missing is looked for in the file, then defaulted or refused.
+/// All settings. Each is optional here: a missing one is read from the file, and then defaulted or reported as missing.
 #[derive(Args, Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct Flags {
-    /// URL of the control plane. Of several, separated by commas, each agent prefers another one, and goes to the others
-    /// when that is away.
+    /// Control plane URL, or a comma-separated list of replicas. Agents spread evenly over the list, and fail over when a
+    /// replica is unavailable.
     #[arg(
         long,
         env = "EVENKEEL_AGENT_SERVER",
@@ -83,7 +83,7 @@ pub struct Flags {
         help_heading = "Control plane"
     )]
     pub server: Option<Vec<String>>,
-    /// URL of a control plane that is far away: used only while none of --server serves. Several are separated by commas.
+    /// Comma-separated control plane URLs that are used only while every --server is unavailable, such as remote replicas.
     #[arg(
         long,
         env = "EVENKEEL_AGENT_FALLBACK_SERVER",
@@ -92,7 +92,7 @@ pub struct Flags {
         help_heading = "Control plane"
     )]
     pub fallback_server: Option<Vec<String>>,
-    /// Bootstrap token (`id.secret`) to enrol with. Not needed once the agent has its identity.
+    /// Bootstrap token (`id.secret`) for registering the cluster. Not needed while the agent has a valid client certificate.
     #[arg(
         long,
         env = "EVENKEEL_AGENT_TOKEN",
@@ -101,7 +101,7 @@ pub struct Flags {
         help_heading = "Control plane"
     )]
     pub token: Option<String>,
-    /// File that holds the bootstrap token; read each time it is needed.
+    /// File that contains the bootstrap token. It is read again each time a token is needed.
     #[arg(
         long,
         env = "EVENKEEL_AGENT_TOKEN_FILE",
@@ -110,7 +110,7 @@ pub struct Flags {
         help_heading = "Control plane"
     )]
     pub token_file: Option<PathBuf>,
-    /// Hash of the public key of the control plane's CA, `sha256:<64 hex digits>`: trust is pinned at enrolment.
+    /// Hash of the control plane CA's public key, as `sha256:<64 hex digits>`. Verifies the control plane during bootstrap.
     #[arg(
         long,
         env = "EVENKEEL_AGENT_CA_PIN",
@@ -118,7 +118,7 @@ pub struct Flags {
         help_heading = "Control plane"
     )]
     pub ca_pin: Option<String>,
-    /// PEM file with the control plane's CA, in place of a pin.
+    /// PEM file with the control plane's CA certificate, as an alternative to --ca-pin.
     #[arg(
         long,
         env = "EVENKEEL_AGENT_CA_FILE",
@@ -128,166 +128,166 @@ pub struct Flags {
     )]
     pub ca_file: Option<PathBuf>,
 
-    /// Name of this member in the fleet: a DNS label of at most 48 characters.
+    /// Name of this member's Cluster object: a DNS label of at most 48 characters.
     #[arg(
         long,
         env = "EVENKEEL_AGENT_CLUSTER_NAME",
         value_name = "NAME",
-        help_heading = "Member"
+        help_heading = "Member cluster"
     )]
     pub cluster_name: Option<String>,
-    /// Who runs the member (`aws`, `onprem`, …), for placement.
+    /// Provider of the cluster, such as `aws` or `onprem`. Sets the Cluster's spec.provider, for placement.
     #[arg(
         long,
         env = "EVENKEEL_AGENT_CLUSTER_PROVIDER",
         value_name = "NAME",
-        help_heading = "Member"
+        help_heading = "Member cluster"
     )]
     pub cluster_provider: Option<String>,
-    /// Region of the member, for placement.
+    /// Region of the cluster. Sets the Cluster's spec.region, for placement.
     #[arg(
         long,
         env = "EVENKEEL_AGENT_CLUSTER_REGION",
         value_name = "NAME",
-        help_heading = "Member"
+        help_heading = "Member cluster"
     )]
     pub cluster_region: Option<String>,
-    /// Zones that the member spans, separated by commas.
+    /// Comma-separated zones of the cluster. Sets the Cluster's spec.zones, for placement.
     #[arg(
         long,
         env = "EVENKEEL_AGENT_CLUSTER_ZONES",
         value_name = "NAMES",
         value_delimiter = ',',
-        help_heading = "Member"
+        help_heading = "Member cluster"
     )]
     pub cluster_zones: Option<Vec<String>>,
-    /// A node label that placement may spread workloads by, beside zone, region, os, arch and instance type; several are
-    /// separated by commas.
+    /// Comma-separated node labels (at most 8) to report as topology keys for spreading workloads. Zone, region, OS,
+    /// architecture and instance type are reported by default.
     #[arg(
         long,
         env = "EVENKEEL_AGENT_TOPOLOGY_KEY",
         value_name = "LABEL",
         value_delimiter = ',',
-        help_heading = "Member"
+        help_heading = "Member cluster"
     )]
     pub topology_key: Option<Vec<String>>,
-    /// Kubeconfig of the member. Without it the agent uses the service account of the pod that it runs in.
+    /// Kubeconfig of the member cluster. If unset, the agent uses its pod's service account. $KUBECONFIG is not read.
     #[arg(
         long,
         env = "EVENKEEL_AGENT_KUBECONFIG",
         value_name = "FILE",
-        help_heading = "Member"
+        help_heading = "Member cluster"
     )]
     pub kubeconfig: Option<PathBuf>,
-    /// Context of that kubeconfig [default: its current one]
+    /// Context to use from --kubeconfig [default: the current context]
     #[arg(
         long,
         env = "EVENKEEL_AGENT_CONTEXT",
         value_name = "NAME",
-        help_heading = "Member"
+        help_heading = "Member cluster"
     )]
     pub context: Option<String>,
-    /// Directory for the agent's key and certificate [default: in a pod, a Secret in the member; else
+    /// Directory for the agent's private key and client certificate [default: a Secret if --kubeconfig is unset; otherwise
     /// evenkeel-agent/<cluster> in $STATE_DIRECTORY, $XDG_STATE_HOME or ~/.local/state]
     #[arg(
         long,
         env = "EVENKEEL_AGENT_IDENTITY_DIR",
         value_name = "DIR",
-        help_heading = "Member"
+        help_heading = "Member cluster"
     )]
     pub identity_dir: Option<PathBuf>,
-    /// Name of the Secret for the agent's key and certificate, in the pod's own namespace [default:
+    /// Secret for the agent's private key and client certificate, in the agent pod's namespace [default:
     /// evenkeel-agent-identity]
     #[arg(
         long,
         env = "EVENKEEL_AGENT_IDENTITY_SECRET",
         value_name = "NAME",
         conflicts_with = "identity_dir",
-        help_heading = "Member"
+        help_heading = "Member cluster"
     )]
     pub identity_secret: Option<String>,
 
-    /// How often the member is probed and its status written if it changed [default: 10s]
+    /// Interval between health probes of the member's API server. The Cluster's status is updated if it changed [default: 10s]
     #[arg(
         long,
         env = "EVENKEEL_AGENT_CLUSTER_STATUS_UPDATE_FREQUENCY",
         value_name = "DURATION",
-        help_heading = "Liveness"
+        help_heading = "Health checks and heartbeat"
     )]
     pub cluster_status_update_frequency: Option<Span>,
-    /// How long a probe may take, connect included; less than the frequency [default: 5s]
+    /// Timeout of one health probe, including connecting. Must be less than --cluster-status-update-frequency [default: 5s]
     #[arg(
         long,
         env = "EVENKEEL_AGENT_PROBE_TIMEOUT",
         value_name = "DURATION",
-        help_heading = "Liveness"
+        help_heading = "Health checks and heartbeat"
     )]
     pub probe_timeout: Option<Span>,
-    /// How long the member must answer well before Ready turns True [default: 30s]
+    /// How long probes must succeed before the Ready condition changes back to True [default: 30s]
     #[arg(
         long,
         env = "EVENKEEL_AGENT_CLUSTER_SUCCESS_THRESHOLD",
         value_name = "DURATION",
-        help_heading = "Liveness"
+        help_heading = "Health checks and heartbeat"
     )]
     pub cluster_success_threshold: Option<Span>,
-    /// How long the member must fail before Ready turns False [default: 30s]
+    /// How long probes must fail before the Ready condition changes to False [default: 30s]
     #[arg(
         long,
         env = "EVENKEEL_AGENT_CLUSTER_FAILURE_THRESHOLD",
         value_name = "DURATION",
-        help_heading = "Liveness"
+        help_heading = "Health checks and heartbeat"
     )]
     pub cluster_failure_threshold: Option<Span>,
-    /// Duration written into the member's lease [default: 40s]
+    /// Duration of the cluster's heartbeat Lease, in whole seconds [default: 40s]
     #[arg(
         long,
         env = "EVENKEEL_AGENT_CLUSTER_LEASE_DURATION",
         value_name = "DURATION",
-        help_heading = "Liveness"
+        help_heading = "Health checks and heartbeat"
     )]
     pub cluster_lease_duration: Option<Span>,
-    /// The lease is renewed after this share of its duration, between 0 and 1 [default: 0.25]
+    /// Interval between Lease renewals, as a fraction of --cluster-lease-duration between 0 and 1 [default: 0.25]
     #[arg(
         long,
         env = "EVENKEEL_AGENT_CLUSTER_LEASE_RENEW_INTERVAL_FRACTION",
         value_name = "FRACTION",
-        help_heading = "Liveness"
+        help_heading = "Health checks and heartbeat"
     )]
     pub cluster_lease_renew_interval_fraction: Option<f64>,
-    /// What the control plane's flag of this name says: the lease has to be renewed more often [default: 40s]
+    /// Value of the control plane's flag of the same name. The Lease must be renewed more often than this [default: 40s]
     #[arg(
         long,
         env = "EVENKEEL_AGENT_CLUSTER_MONITOR_GRACE_PERIOD",
         value_name = "DURATION",
-        help_heading = "Liveness"
+        help_heading = "Health checks and heartbeat"
     )]
     pub cluster_monitor_grace_period: Option<Span>,
 
-    /// Address of /healthz, /readyz and /metrics [default: 127.0.0.1:10357]
+    /// Listen address for /healthz, /readyz and /metrics [default: 127.0.0.1:10357]
     #[arg(
         long,
         env = "EVENKEEL_AGENT_HEALTH_BIND",
         value_name = "ADDRESS",
-        help_heading = "Running"
+        help_heading = "Logging and monitoring"
     )]
     pub health_bind: Option<SocketAddr>,
-    /// How log lines look [default: text]
+    /// Log output format [default: text]
     #[arg(
         long,
         env = "EVENKEEL_AGENT_LOG_FORMAT",
         value_enum,
         value_name = "FORMAT",
-        help_heading = "Running"
+        help_heading = "Logging and monitoring"
     )]
     pub log_format: Option<LogFormat>,
-    /// What is logged: error, warn, info, debug, trace, or a filter such as info,evenkeel_member::deliver=debug
+    /// Log level (error, warn, info, debug or trace), or a filter such as info,evenkeel_member::deliver=debug
     /// [default: info]
     #[arg(
         long,
         env = "EVENKEEL_AGENT_LOG_LEVEL",
         value_name = "FILTER",
-        help_heading = "Running"
+        help_heading = "Logging and monitoring"
     )]
     pub log_level: Option<String>,
 }
@@ -299,7 +299,7 @@ macro_rules! first_of {
 }
 
 impl Flags {
-    /// These, and where they say nothing, `under`. A credential or a trust anchor replaces its counterpart too.
+    /// Fills unset flags from `base`. Setting either token flag or either CA flag also overrides its alternative in `base`.
     #[must_use]
     pub fn over(self, mut under: Self) -> Self {
         if self.token.is_some() || self.token_file.is_some() {

@@ -1,4 +1,4 @@
-//! What the agent was told, checked. Nothing below this module reads flags, variables or the configuration file.
+//! The agent's validated configuration. No other module reads flags or the configuration file.
 
 mod flags;
 #[cfg(test)]
@@ -12,14 +12,14 @@ use http::Uri;
 
 use crate::transport::Servers;
 
-/// Each renewal is a write to the control plane.
+/// The lower limit of the renewal interval, because each renewal is a write to the control plane.
 const SHORTEST_LEASE_INTERVAL: Duration = Duration::from_millis(100);
-/// Each of them multiplies the cells that a member is told in.
+/// The limit on extra topology keys, because each one multiplies the number of cells.
 const MOST_TOPOLOGY_KEYS: usize = 8;
-/// Longest name of a cluster: its namespace and lease add to it.
+/// The maximum length of a cluster name, which leaves space for the prefix of names that are derived from it.
 const LONGEST_NAME: usize = 48;
 
-/// Why the agent does not start. Each names the flag.
+/// A configuration error that prevents startup. Every message names the flag.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     #[error("--config {path}: {reason}")]
@@ -37,7 +37,7 @@ pub enum ConfigError {
     },
 }
 
-/// Where the bootstrap token comes from. Never printed.
+/// The source of the bootstrap token. `Debug` never prints the token.
 #[derive(Clone)]
 pub enum TokenSource {
     Literal(String),
@@ -53,7 +53,7 @@ impl fmt::Debug for TokenSource {
     }
 }
 
-/// What a control plane is known by before the agent has an identity.
+/// The means of verifying the control plane during bootstrap.
 #[derive(Clone, Debug)]
 pub enum Trust {
     /// SHA-256 of the CA's SubjectPublicKeyInfo.
@@ -62,7 +62,7 @@ pub enum Trust {
     CaFile(PathBuf),
 }
 
-/// How the member is reached.
+/// The credentials for the member's API server.
 #[derive(Clone, Debug)]
 pub enum MemberAccess {
     Kubeconfig {
@@ -72,7 +72,7 @@ pub enum MemberAccess {
     InCluster,
 }
 
-/// Where key and certificate are kept.
+/// The storage location of the agent's key and certificate.
 #[derive(Clone, Debug)]
 pub enum IdentityPlace {
     Directory(PathBuf),
@@ -82,7 +82,7 @@ pub enum IdentityPlace {
     },
 }
 
-/// Timings of liveness, all positive and in order.
+/// The probe and heartbeat timings. All are positive and consistent with each other.
 #[derive(Clone, Debug)]
 pub struct Timings {
     pub status_frequency: Duration,
@@ -93,7 +93,7 @@ pub struct Timings {
     pub lease_interval: Duration,
 }
 
-/// Everything, checked.
+/// The validated settings.
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub servers: Servers,
@@ -103,7 +103,7 @@ pub struct Settings {
     pub provider: Option<String>,
     pub region: Option<String>,
     pub zones: Option<Vec<String>>,
-    /// Node labels that are reported beside the usual ones.
+    /// The node labels that are reported in addition to the default topology labels.
     pub topology_keys: Vec<String>,
     pub member: MemberAccess,
     pub identity: IdentityPlace,
@@ -113,12 +113,12 @@ pub struct Settings {
     pub log_level: String,
 }
 
-/// The surroundings that defaults depend on, read once by `main`.
+/// The parts of the process environment that defaults depend on. `main` reads them once.
 #[derive(Clone, Debug, Default)]
 pub struct Surroundings {
-    /// A pod's service account is at hand.
+    /// Whether the agent runs in a pod.
     pub in_cluster: bool,
-    /// The directory for state that the service manager or the desktop gave.
+    /// The state directory, from `$STATE_DIRECTORY`, `$XDG_STATE_HOME` or `$HOME`.
     pub state_home: Option<PathBuf>,
 }
 
@@ -151,13 +151,13 @@ fn refused<T>(
 }
 
 impl Settings {
-    /// Checks flags, in the order in which `--help` lists them.
+    /// Validates the flags, in the order in which `--help` lists them.
     pub fn new(flags: Flags, around: &Surroundings) -> Result<Self, ConfigError> {
         let near = flags.server.unwrap_or_default();
         if near.is_empty() {
             return Err(ConfigError::Missing {
                 flag: "server",
-                reason: "the URL of the control plane, such as https://10.0.0.1:6443",
+                reason: "set it to the control plane's URL, such as https://10.0.0.1:6443",
             });
         }
         let near = servers("server", &near)?;
@@ -198,7 +198,7 @@ impl Settings {
             None => {
                 return Err(ConfigError::Missing {
                     flag: "kubeconfig",
-                    reason: "the agent does not run in a pod, so it must be told how to reach the member",
+                    reason: "outside a pod, the agent needs a kubeconfig for the member cluster ($KUBECONFIG is not read)",
                 });
             }
         };
@@ -209,7 +209,7 @@ impl Settings {
                 return refused(
                     "identity-secret",
                     name,
-                    "only an agent that runs in the member keeps its identity in a Secret",
+                    "requires running in the member cluster without --kubeconfig; use --identity-dir instead",
                 );
             }
             (None, None) if in_pod => IdentityPlace::Secret {
@@ -220,7 +220,7 @@ impl Settings {
                 None => {
                     return Err(ConfigError::Missing {
                         flag: "identity-dir",
-                        reason: "there is no home directory to keep the agent's key and certificate in",
+                        reason: "there is no default because $STATE_DIRECTORY, $XDG_STATE_HOME and $HOME are unset",
                     });
                 }
             },
@@ -238,7 +238,7 @@ impl Settings {
             near,
             fallback,
             cluster: cluster.clone(),
-            // Whoever was heard an interval ago has been heard again long before the grace period is over.
+            // With half an interval of reconnect jitter, the next heartbeat still arrives well within the grace period.
             spread: timings.lease_interval / 2,
         };
         let log_level = flags.log_level.unwrap_or_else(|| "info".to_owned());
@@ -277,7 +277,7 @@ fn servers(flag: &'static str, urls: &[String]) -> Result<Vec<Uri>, ConfigError>
                 return refused(flag, url, "must start with https://");
             }
             if uri.host().is_none_or(str::is_empty) {
-                return refused(flag, url, "names no host");
+                return refused(flag, url, "must include a host");
             }
             if uri.query().is_some() {
                 return refused(flag, url, "must not have a query");
@@ -287,7 +287,7 @@ fn servers(flag: &'static str, urls: &[String]) -> Result<Vec<Uri>, ConfigError>
         .collect()
 }
 
-/// `id.secret`: 6 and 16 lower-case letters and digits. The value is never repeated in the error.
+/// Checks that a token is `id.secret`, with 6 and 16 lowercase letters or digits. The error never includes the token.
 pub fn check_token(token: &str) -> Result<(), ConfigError> {
     let plain = |part: &str, length| {
         part.len() == length
@@ -300,7 +300,7 @@ pub fn check_token(token: &str) -> Result<(), ConfigError> {
         _ => refused(
             "token",
             "(not shown)",
-            "must be 6 characters, a dot and 16 characters, of a-z and 0-9",
+            "must be 6 characters, a dot and 16 characters, all from a-z and 0-9",
         ),
     }
 }
@@ -318,7 +318,7 @@ fn ca_pin(text: &str) -> Result<[u8; 32], ConfigError> {
     });
     match hash {
         Some(hash) => Ok(hash),
-        None => refused("ca-pin", text, "must be sha256: and 64 hex digits"),
+        None => refused("ca-pin", text, "must be sha256: followed by 64 hex digits"),
     }
 }
 
@@ -326,7 +326,7 @@ fn cluster_name(name: Option<String>) -> Result<String, ConfigError> {
     let Some(name) = name else {
         return Err(ConfigError::Missing {
             flag: "cluster-name",
-            reason: "the member's name in the fleet",
+            reason: "set it to the name of this member's Cluster object",
         });
     };
     if name.len() > LONGEST_NAME {
@@ -349,7 +349,7 @@ fn label_value(flag: &'static str, value: Option<&str>) -> Result<(), ConfigErro
     }
 }
 
-/// Those that are not reported anyway, each once.
+/// Validates the topology keys, and drops duplicates and keys that are reported by default.
 fn topology_keys(given: Vec<String>) -> Result<Vec<String>, ConfigError> {
     let mut keys = Vec::<String>::new();
     for key in given {
@@ -364,7 +364,7 @@ fn topology_keys(given: Vec<String>) -> Result<Vec<String>, ConfigError> {
         return refused(
             "topology-key",
             keys.join(","),
-            format!("must be no more than {MOST_TOPOLOGY_KEYS}"),
+            format!("must have no more than {MOST_TOPOLOGY_KEYS} keys"),
         );
     }
     Ok(keys)
@@ -415,7 +415,7 @@ impl Timings {
             return refused(
                 "cluster-lease-renew-interval-fraction",
                 fraction,
-                "must be more than 0 and less than 1: the lease has to be renewed before it ends",
+                "must be more than 0 and less than 1: the Lease must be renewed before it expires",
             );
         }
         let lease_interval = lease_duration.mul_f64(fraction);
@@ -424,7 +424,7 @@ impl Timings {
                 "cluster-lease-renew-interval-fraction",
                 fraction,
                 format!(
-                    "would renew the lease every {}, and less than {} floods the control plane",
+                    "would renew the Lease every {}; an interval of less than {} would overload the control plane",
                     human(lease_interval),
                     human(SHORTEST_LEASE_INTERVAL)
                 ),
@@ -436,7 +436,7 @@ impl Timings {
                 "cluster-lease-renew-interval-fraction",
                 fraction,
                 format!(
-                    "would renew the lease every {}, and the control plane gives a silent cluster up after {} \
+                    "would renew the Lease every {}, but the control plane sets Ready to Unknown after {} without a heartbeat \
                      (--cluster-monitor-grace-period)",
                     human(lease_interval),
                     human(grace)

@@ -116,7 +116,7 @@ fn refusals_name_the_flag_and_the_reason() {
         (&["--health-bind", "nowhere"], "--health-bind", "invalid"),
     ];
     for (args, flag, reason) in table {
-        let error = settings(args).expect_err(&format!("{args:?} was taken"));
+        let error = settings(args).expect_err(&format!("{args:?} was accepted"));
         assert!(
             error.contains(flag) && error.contains(reason),
             "{args:?}: {error}"
@@ -129,7 +129,7 @@ fn what_is_missing_is_named() {
     let parse = |args: &[&str]| {
         let command = Command::try_parse_from(std::iter::once(&"x").chain(args)).unwrap();
         Settings::new(command.flags, &around())
-            .expect_err("was taken")
+            .expect_err("was accepted")
             .to_string()
     };
     assert!(parse(&[]).contains("--server is missing"));
@@ -202,9 +202,9 @@ fn every_flag_has_its_variable_and_its_key() {
         if long == "config" {
             continue;
         }
-        // A key that the file does not know is reported as such; a known one at most as ill-typed.
+        // An unknown key is reported as an unknown field. A known key fails only because of its type.
         let error = serde_saphyr::from_str::<Flags>(&format!("{long}: {{}}\n"))
-            .expect_err("a map is no value of any flag");
+            .expect_err("no flag accepts a map");
         assert!(
             !error.to_string().contains("unknown field"),
             "{long}: {error}"

@@ -1,4 +1,4 @@
-//! From a bootstrap token to an identity. A control plane that is away is waited for.
+//! TLS bootstrapping: exchanges a bootstrap token for a client certificate, and retries while the control plane is unavailable.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,7 +17,7 @@ const DEADLINE: Duration = Duration::from_secs(15);
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 const RETRY_MOST: Duration = Duration::from_secs(30);
 
-/// What enrolment needs to know.
+/// The inputs of TLS bootstrapping.
 #[derive(Clone)]
 pub struct Enrolment {
     pub servers: Servers,
@@ -27,7 +27,7 @@ pub struct Enrolment {
     pub vitals: Arc<Vitals>,
 }
 
-/// What to do about a stored identity.
+/// The action to take at startup, given the stored identity.
 #[derive(Debug, PartialEq, Eq)]
 enum Start {
     Use,
@@ -35,7 +35,7 @@ enum Start {
     GiveUp(Timestamp),
 }
 
-/// The stored identity is used while it is valid and its authority is the pinned one.
+/// Decides whether to use the stored identity. It is used if it has not expired and its CA matches the pin.
 fn start(
     stored: Option<&Identity>,
     pin: Option<&[u8; 32]>,
@@ -60,8 +60,8 @@ fn start(
     }
 }
 
-/// The stored identity, or a new one. Waits for a control plane or a member that is away; gives up only when what
-/// the agent was told cannot work.
+/// Returns the stored identity, or bootstraps a new one. Retries while the control plane or the member is unavailable, and
+/// fails only on a configuration error.
 pub async fn obtain(enrolment: &Enrolment, store: &Store) -> Result<Identity, IdentityError> {
     until_there(enrolment, IdentityError::is_final, async || {
         obtain_once(enrolment, store).await
@@ -69,8 +69,8 @@ pub async fn obtain(enrolment: &Enrolment, store: &Store) -> Result<Identity, Id
     .await
 }
 
-/// A new identity, in place of one that the control plane does not take any more. Gives up when it does not take the token
-/// either.
+/// Bootstraps a new identity to replace one that the control plane rejects. Fails if the control plane rejects the token
+/// too.
 pub async fn obtain_anew(enrolment: &Enrolment, store: &Store) -> Result<Identity, IdentityError> {
     let is_final = |error: &IdentityError| match error {
         IdentityError::Control(failure) => !failure.is_passing(),
@@ -96,7 +96,7 @@ async fn until_there(
             Err(error) => {
                 let wait = backoff.wait();
                 enrolment.vitals.no_identity(&error.to_string());
-                tracing::warn!(%error, retry_in = ?wait, "not enrolled yet");
+                tracing::warn!(%error, retry_in = ?wait, "failed to load or bootstrap the client certificate, retrying");
                 tokio::time::sleep(wait).await;
             }
         }
@@ -108,7 +108,7 @@ async fn obtain_once(enrolment: &Enrolment, store: &Store) -> Result<Identity, I
         Err(IdentityError::Malformed(why)) => {
             tracing::warn!(
                 error = why,
-                "the stored identity is damaged; enrolling again"
+                "stored key or certificate is invalid, bootstrapping again"
             );
             None
         }
@@ -135,11 +135,11 @@ impl Enrolment {
     async fn enrol_and_keep(&self, store: &Store) -> Result<Identity, IdentityError> {
         let identity = self.enrol().await?;
         store.save(&identity).await?;
-        tracing::info!(cluster = self.cluster, until = %identity.not_after, "enrolled");
+        tracing::info!(cluster = self.cluster, until = %identity.not_after, "client certificate issued");
         Ok(identity)
     }
 
-    /// Turns the bootstrap token into an identity, once.
+    /// Makes one attempt to exchange the bootstrap token for an identity.
     pub async fn enrol(&self) -> Result<Identity, IdentityError> {
         let token = self.token().await?;
         let authority = match &self.trust {
@@ -162,7 +162,7 @@ impl Enrolment {
         Identity::new(authority, client, &self.cluster)
     }
 
-    /// What the source holds now.
+    /// Returns the bootstrap token. A token file is read on every call.
     pub(super) async fn token(&self) -> Result<String, IdentityError> {
         match &self.token {
             None => Err(IdentityError::NoToken),
@@ -173,7 +173,9 @@ impl Enrolment {
                     .await
                     .map_err(|error| failed(error.to_string()))?;
                 let token = text.trim();
-                check_token(token).map_err(|_| failed("holds no bootstrap token".to_owned()))?;
+                check_token(token).map_err(|_| {
+                    failed("does not contain a bootstrap token of the form id.secret".to_owned())
+                })?;
                 Ok(token.to_owned())
             }
         }
@@ -194,7 +196,7 @@ mod tests {
             ("first start", None, None, true, 150, Start::Enrol),
             ("restart", stored, None, false, 150, Start::Use),
             (
-                "expired, token there",
+                "expired, with a token",
                 stored,
                 None,
                 true,

@@ -1,5 +1,5 @@
-//! Finding the control plane's CA before anything is believed: what is public is read from whoever answers, and only
-//! a certificate with the pinned key is kept.
+//! Discovers the control plane's CA, as `kubeadm join` does: reads public data over an unverified connection, and keeps only
+//! certificates whose key matches `--ca-pin`.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,8 +18,8 @@ use crate::{
 const CLUSTER_INFO: &str = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
 const DEADLINE: Duration = Duration::from_secs(15);
 
-/// The PEM of the authority whose key is pinned: from the public cluster-info, else from the chain that the server
-/// shows.
+/// Returns the PEM of the CA certificates that match the pin, from the public `cluster-info` ConfigMap and from the chain that
+/// the server presents.
 pub async fn authority(
     servers: &Servers,
     pin: &[u8; 32],
@@ -46,7 +46,7 @@ pub async fn authority(
         .collect())
 }
 
-/// Those with the pinned key, each once. What cannot be read cannot be pinned.
+/// Returns the certificates that match the pin, without consecutive duplicates. A malformed certificate never matches.
 fn matching(
     certificates: impl Iterator<Item = CertificateDer<'static>>,
     pin: &[u8; 32],
@@ -74,7 +74,7 @@ struct ClusterEntry {
     certificate_authority_data: String,
 }
 
-/// The CA of the kubeconfig that cluster-info holds.
+/// Extracts the CA from the kubeconfig in `cluster-info`.
 fn published(info: &Value) -> Option<String> {
     let text = info["data"]["kubeconfig"].as_str()?;
     let kubeconfig: Kubeconfig = serde_saphyr::from_str(text).ok()?;

@@ -1,7 +1,7 @@
-//! Who the agent is to the control plane: its key, its certificate, and the authority that it believes.
+//! The agent's identity: its private key, its client certificate and the control plane's CA.
 //!
-//! Got once with a bootstrap token ([`bootstrap`]), kept where the agent runs ([`Store`]), renewed by itself ([`renew`]), and got
-//! anew with another token when the cluster was removed ([`rejoin`]).
+//! The agent obtains it with a bootstrap token ([`bootstrap`]), persists it ([`IdentityStore`]), and rotates the certificate
+//! ([`renew`]). After the cluster was removed from the fleet, the agent needs a new token ([`rejoin`]).
 
 mod bootstrap;
 mod discover;
@@ -27,13 +27,15 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::transport::{self, Credentials, TrustError};
 
-/// Why the agent has no identity.
+/// An error in loading, obtaining or storing the agent's identity.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    #[error("the agent has no identity yet and no bootstrap token: give --token or --token-file")]
+    #[error(
+        "the agent has no client certificate and no bootstrap token: set --token or --token-file"
+    )]
     NoToken,
     #[error(
-        "the agent's certificate expired at {0} and there is no bootstrap token to enrol again: give --token or \
+        "the client certificate expired at {0} and there is no bootstrap token to request a new one: set --token or \
          --token-file"
     )]
     Expired(Timestamp),
@@ -41,34 +43,35 @@ pub enum IdentityError {
     TokenFile(std::path::PathBuf, String),
     #[error("--ca-file {0}: {1}")]
     CaFile(std::path::PathBuf, String),
-    #[error("nothing tells whom to trust: give --ca-pin or --ca-file")]
+    #[error("cannot verify the control plane without its CA: set --ca-pin or --ca-file")]
     NoTrust,
-    #[error(
-        "the control plane does not show a CA with the pinned key: wrong --ca-pin, or not the right server"
-    )]
+    #[error("the control plane presented no CA with the pinned key: check --ca-pin and --server")]
     PinMismatch,
     #[error(
-        "the identity belongs to {found}, not to cluster {wanted}: wrong identity directory, or wrong --cluster-name"
+        "the client certificate belongs to {found}, not to cluster {wanted}: check --cluster-name and --identity-dir"
     )]
     Foreign { found: String, wanted: String },
-    #[error("the stored identity cannot be used: {0}")]
+    #[error("invalid key or certificate: {0}")]
     Malformed(String),
-    #[error("the identity cannot be kept in {place}: {cause}")]
+    #[error("failed to read or write the key and certificate in {place}: {cause}")]
     Store { place: String, cause: String },
-    #[error("the control plane denied the certificate: {0}")]
+    #[error("the CertificateSigningRequest was denied or failed: {0}")]
     Denied(String),
     #[error("the control plane did not issue the certificate within {}", humantime::format_duration(*.0))]
     NotIssued(std::time::Duration),
-    #[error(transparent)]
+    #[error(
+    "failed to request a client certificate: {}{}", .0,
+    if .0.code() == Some(401) { "; the bootstrap token or current certificate is expired or invalid" } else { "" }
+    )]
     Control(#[from] Failure),
     #[error(transparent)]
     Trust(#[from] TrustError),
-    #[error("no key: {0}")]
+    #[error("failed to generate a private key or certificate request: {0}")]
     Key(#[from] rcgen::Error),
 }
 
 impl IdentityError {
-    /// Whether trying again cannot help until somebody changes what the agent was told.
+    /// Returns whether the error is in the configuration, so that a retry cannot succeed.
     pub fn is_final(&self) -> bool {
         matches!(
             self,
@@ -82,16 +85,16 @@ impl IdentityError {
     }
 }
 
-/// Key, certificate and authority. Never printed.
+/// The agent's key and certificate, and the control plane's CA. `Debug` never prints the key.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Identity {
-    /// PEM of the control plane's CA.
+    /// The control plane's CA, in PEM.
     pub authority: String,
-    /// PEM of the key, then the certificate's chain.
+    /// The private key followed by the certificate chain, in PEM.
     pub client: String,
-    /// Validity of the certificate.
+    /// The start of the certificate's validity.
     pub not_before: Timestamp,
-    /// Validity of the certificate.
+    /// The certificate's expiry.
     pub not_after: Timestamp,
 }
 
@@ -104,7 +107,7 @@ impl fmt::Debug for Identity {
 }
 
 impl Identity {
-    /// Reads PEM texts and checks that they are this cluster's.
+    /// Parses the PEM texts, and checks that the certificate was issued to this cluster's agent.
     pub fn new(authority: String, client: String, cluster: &str) -> Result<Self, IdentityError> {
         let malformed = |what: &str| IdentityError::Malformed(what.to_owned());
         let chain = certificates(&client)?;
@@ -115,7 +118,7 @@ impl Identity {
             return Err(malformed("no certificate authority"));
         }
         let (_, parsed) = X509Certificate::from_der(first)
-            .map_err(|_| malformed("the certificate is not readable"))?;
+            .map_err(|_| malformed("the certificate is not valid X.509"))?;
         let user = parsed
             .subject()
             .iter_common_name()
@@ -128,8 +131,10 @@ impl Identity {
                 wanted: cluster.to_owned(),
             });
         }
-        let moment =
-            |seconds| Timestamp::from_second(seconds).map_err(|_| malformed("impossible validity"));
+        let moment = |seconds| {
+            Timestamp::from_second(seconds)
+                .map_err(|_| malformed("the certificate's validity period is out of range"))
+        };
         let not_before = moment(parsed.validity().not_before.timestamp())?;
         let not_after = moment(parsed.validity().not_after.timestamp())?;
         Ok(Self {
@@ -140,7 +145,7 @@ impl Identity {
         })
     }
 
-    /// What a connection needs.
+    /// Returns the TLS credentials for a connection to the control plane.
     pub fn credentials(&self) -> Result<Credentials, IdentityError> {
         let key = PrivateKeyDer::from_pem_slice(self.client.as_bytes())
             .map_err(|_| IdentityError::Malformed("no private key".to_owned()))?;
@@ -161,7 +166,7 @@ impl Identity {
     }
 }
 
-/// The certificates of a PEM text, in order.
+/// Parses the certificates in a PEM text, in order.
 pub(crate) fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, IdentityError> {
     CertificateDer::pem_slice_iter(pem.as_bytes())
         .collect::<Result<_, _>>()
@@ -172,7 +177,7 @@ pub(crate) fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, Id
 pub(crate) mod tests {
     use super::*;
 
-    /// A self-made identity of `cluster`, valid from `from` to `to` (seconds since 1970).
+    /// Returns a self-signed identity for `cluster` that is valid from `from` to `to`, in Unix seconds.
     pub fn identity(cluster: &str, from: i64, to: i64) -> Result<Identity, IdentityError> {
         let mut params = rcgen::CertificateParams::default();
         params

@@ -1,5 +1,5 @@
-//! The way back of a cluster that was removed: with a token that was not tried yet. Somebody may put one where the agent reads
-//! it, so it looks there from time to time; the control plane is asked once for each token.
+//! Rejoins a cluster that was removed from the fleet. The agent polls its token source for a new bootstrap token, and tries
+//! each token once.
 
 use std::time::Duration;
 
@@ -9,15 +9,15 @@ use evenkeel_shared::identity::REMOVED;
 use super::{Enrolment, Identity, Store, bootstrap::obtain_anew};
 use crate::config::TokenSource;
 
-/// Between two looks. A file that comes from a Secret is a minute late anyway.
+/// The backoff between polls. The kubelet takes about a minute to update a mounted Secret, so faster polling would not help.
 const LOOK_FIRST: Duration = Duration::from_secs(1);
 const LOOK_MOST: Duration = Duration::from_secs(30);
 
-/// See the [module](self).
+/// Waits for a new bootstrap token, and exchanges it for a new identity.
 pub struct Comeback {
     enrolment: Enrolment,
     store: Store,
-    /// The last token that the control plane was shown for this.
+    /// The last token with which the agent tried to rejoin.
     tried: Option<String>,
 }
 
@@ -30,8 +30,8 @@ impl Comeback {
         }
     }
 
-    /// Another identity, as soon as there is a token for it. `None`: there never will be, unless the agent `stays` until
-    /// somebody starts it again.
+    /// Returns a new identity as soon as a token is accepted. If the token does not come from a file, no new one can appear, so
+    /// this returns `None`, or with `keep_waiting` waits until the agent is restarted.
     pub async fn identity(&mut self, stays: bool) -> Option<Identity> {
         let comes_from_file = matches!(self.enrolment.token, Some(TokenSource::File(_)));
         let mut looks = Backoff::new(LOOK_FIRST, LOOK_MOST);
@@ -45,7 +45,7 @@ impl Comeback {
                 match obtain_anew(&enrolment, &self.store).await {
                     Ok(identity) => return Some(identity),
                     Err(error) => {
-                        tracing::warn!(%error, "the token does not bring the cluster back");
+                        tracing::warn!(%error, "failed to rejoin the fleet with the bootstrap token");
                     }
                 }
             }
@@ -62,7 +62,7 @@ impl Comeback {
         }
     }
 
-    /// The token, once. Where none can be read there is none yet.
+    /// Returns the token unless it was already tried or cannot be read.
     async fn untried(&mut self) -> Option<String> {
         let token = self.enrolment.token().await.ok()?;
         if self.tried.as_ref() == Some(&token) {
@@ -72,15 +72,15 @@ impl Comeback {
         Some(token)
     }
 
-    /// What is to be done by whoever wants the cluster back.
+    /// Returns the instructions for rejoining, for the log and `/readyz`.
     fn advice(&self) -> String {
         let how = match &self.enrolment.token {
             Some(TokenSource::File(path)) => format!("put a new token into {}", path.display()),
-            Some(TokenSource::Literal(_)) => "start the agent again with a new --token".to_owned(),
-            None => "start the agent again with --token or --token-file".to_owned(),
+            Some(TokenSource::Literal(_)) => "restart the agent with a new --token".to_owned(),
+            None => "restart the agent with --token or --token-file".to_owned(),
         };
         format!(
-            "the cluster {REMOVED}: to bring it back, {how} (`evenkeel-control-plane token create --cluster-name {}`)",
+            "the cluster {REMOVED}: to rejoin, {how} (create one with `evenkeel-control-plane token create --cluster-name {}`)",
             self.enrolment.cluster
         )
     }
@@ -123,9 +123,13 @@ mod tests {
             ("no token", Some("hello"), None),
             ("the first", Some(FIRST), Some(FIRST)),
             ("the same", Some(FIRST), None),
-            ("written anew", Some("abcdef.0123456789abcdef\n"), None),
+            (
+                "the same, rewritten",
+                Some("abcdef.0123456789abcdef\n"),
+                None,
+            ),
             ("another", Some(SECOND), Some(SECOND)),
-            ("the same other", Some(SECOND), None),
+            ("the second one again", Some(SECOND), None),
         ] {
             if let Some(text) = text {
                 std::fs::write(&path, text).unwrap();
@@ -134,7 +138,7 @@ mod tests {
         }
     }
 
-    /// Nothing says whom to trust, so that no token is any good here.
+    /// No CA is configured, so every token fails.
     #[tokio::test(start_paused = true)]
     async fn whoever_gets_no_other_token_says_what_to_do() {
         let literal = || Some(TokenSource::Literal(FIRST.to_owned()));
@@ -156,7 +160,7 @@ mod tests {
                 .find(|check| check.name == "registration");
             let told = told.and_then(|check| check.trouble).unwrap_or_default();
             assert!(
-                told.contains(advice.unwrap_or("not tried yet")),
+                told.contains(advice.unwrap_or("not checked yet")),
                 "{name}: {told}"
             );
         }

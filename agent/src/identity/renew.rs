@@ -1,4 +1,4 @@
-//! A new certificate in good time, taken into use without dropping what is under way.
+//! Rotates the client certificate before it expires, without interrupting requests in flight.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -11,13 +11,13 @@ use crate::{metrics, transport::Channel};
 const DEADLINE: Duration = Duration::from_secs(15);
 const RETRY_FIRST: Duration = Duration::from_secs(5);
 const RETRY_MOST: Duration = Duration::from_mins(5);
-/// The wall clock may be set while we sleep.
+/// The limit on one sleep, because the wall clock may be adjusted meanwhile.
 const LONGEST_SLEEP: Duration = Duration::from_hours(1);
-/// Certificates tell time in whole seconds.
+/// Certificate validity has a resolution of one second.
 const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
 
-/// When to ask for the next certificate: after two thirds of the lifetime and, for `spread` in 0..=1, up to a
-/// twentieth of it more, so that a fleet that was enrolled at once does not renew at once.
+/// Returns the time of the next renewal: after two thirds of the lifetime, plus up to 5% of it for `jitter` in 0..=1, so that
+/// agents that registered together do not renew together.
 fn renewal_due(not_before: Timestamp, not_after: Timestamp, spread: f64) -> Timestamp {
     let lifetime = not_after.duration_since(not_before).as_secs_f64().max(0.0);
     let wait = lifetime * (2.0 / 3.0 + spread.clamp(0.0, 1.0) / 20.0);
@@ -27,15 +27,15 @@ fn renewal_due(not_before: Timestamp, not_after: Timestamp, spread: f64) -> Time
         .unwrap_or(not_after)
 }
 
-/// The least wait after a renewal, since to a clock that is ahead each new certificate is due at once: a quarter of what is
-/// left of it, so that a short one does not expire meanwhile, or of its lifetime if it seems to have expired already.
+/// Returns the minimum delay after a renewal, since with a clock that runs ahead every new certificate is due at once. It is a
+/// quarter of the remaining validity, so that a short certificate does not expire, or of the lifetime if it appears expired.
 fn pause(not_before: Timestamp, not_after: Timestamp, now: Timestamp) -> Duration {
     let from = if now < not_after { now } else { not_before };
     let left = Duration::try_from(not_after.duration_since(from)).unwrap_or_default();
     (left / 4).clamp(SHORTEST_PAUSE, LONGEST_SLEEP)
 }
 
-/// Renews for ever. Ends only with the task.
+/// Rotates the certificate until the task is aborted.
 pub async fn keep_fresh(
     mut identity: Identity,
     enrolment: Enrolment,
@@ -53,7 +53,7 @@ pub async fn keep_fresh(
                 match next.credentials() {
                     Ok(credentials) => channel.exchange(credentials),
                     Err(error) => {
-                        tracing::error!(%error, "the new certificate cannot be used");
+                        tracing::error!(%error, "failed to load the renewed client certificate");
                         renewals.get_or_create(&metrics::FAILED).inc();
                         tokio::time::sleep(backoff.wait()).await;
                         continue;
@@ -61,10 +61,10 @@ pub async fn keep_fresh(
                 }
                 renewals.get_or_create(&metrics::OK).inc();
                 enrolment.vitals.identity(next.not_after);
-                tracing::info!(until = %next.not_after, "certificate renewed");
+                tracing::info!(until = %next.not_after, "client certificate renewed");
                 while let Err(error) = store.save(&next).await {
                     let wait = backoff.wait();
-                    tracing::error!(%error, retry_in = ?wait, "the new certificate is in use but not kept");
+                    tracing::error!(%error, retry_in = ?wait, "failed to save the renewed client certificate, retrying");
                     tokio::time::sleep(wait).await;
                 }
                 backoff.reset();
@@ -75,14 +75,14 @@ pub async fn keep_fresh(
             Err(error) => {
                 renewals.get_or_create(&metrics::FAILED).inc();
                 let wait = backoff.wait();
-                tracing::warn!(%error, until = %identity.not_after, retry_in = ?wait, "certificate not renewed");
+                tracing::warn!(%error, until = %identity.not_after, retry_in = ?wait, "failed to renew the client certificate, retrying");
                 tokio::time::sleep(wait).await;
             }
         }
     }
 }
 
-/// As itself while the certificate is valid, with the token after that.
+/// Requests a new certificate. It authenticates with the current one while that is valid, and otherwise with the token.
 async fn renewed(
     identity: &Identity,
     enrolment: &Enrolment,
@@ -127,7 +127,7 @@ mod tests {
         let at = |second| Timestamp::from_second(second).unwrap();
         for (name, not_after, now, seconds) in [
             ("the clock is ahead", 1000, 800, 50),
-            ("the clock is beyond its end", 1000, 5000, 250),
+            ("the clock is past the expiry", 1000, 5000, 250),
             ("short and backdated", 308, 300, 2),
             ("no lifetime", 0, 0, 1),
             ("long", 1_000_000, 0, 3600),
@@ -138,7 +138,7 @@ mod tests {
     }
 
     proptest! {
-        /// There is always a quarter of the lifetime left to retry in.
+        /// At least a quarter of the lifetime remains for retries.
         #[test]
         fn always_leaves_room(from in 0_i64..4_000_000_000, life in 1_i64..1_000_000_000, spread in 0.0..=1.0_f64) {
             let start = Timestamp::from_second(from).unwrap();

@@ -1,4 +1,4 @@
-//! Asking for a certificate: a key, a CertificateSigningRequest, and the wait for its answer.
+//! Requests a client certificate: generates a key, creates a CertificateSigningRequest, and polls until it is issued.
 
 use std::time::Duration;
 
@@ -12,12 +12,12 @@ use tokio::time::Instant;
 use super::IdentityError;
 
 const PATH: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
-/// What the approver expects, exactly.
+/// The exact key usages that the approver requires.
 const USAGES: [&str; 3] = ["digital signature", "key encipherment", "client auth"];
-/// From the request to the certificate.
+/// The time allowed between creating the request and receiving the certificate.
 const ISSUE_DEADLINE: Duration = Duration::from_mins(2);
 
-/// What came of an asked-for certificate so far.
+/// The state of a CertificateSigningRequest.
 #[derive(Debug, PartialEq, Eq)]
 enum Progress {
     Issued(String),
@@ -25,7 +25,7 @@ enum Progress {
     Refused(String),
 }
 
-/// Makes a key and has it certified. Returns the PEM of the key and of the chain, in one.
+/// Generates a key and obtains a certificate for it. Returns one PEM text with the key and the chain.
 pub async fn certificate(caller: &Caller, cluster: &str) -> Result<String, IdentityError> {
     let key = KeyPair::generate()?;
     let mut params = CertificateParams::default();
@@ -90,7 +90,7 @@ fn progress(request: &Value) -> Progress {
             .and_then(|pem| String::from_utf8(pem).ok())
         {
             Some(pem) => Progress::Issued(pem),
-            None => Progress::Refused("the certificate is not readable".to_owned()),
+            None => Progress::Refused("status.certificate is not base64-encoded PEM".to_owned()),
         },
     }
 }
@@ -122,7 +122,7 @@ mod tests {
             ),
             (
                 json!({"certificate": "%%"}),
-                refused("the certificate is not readable"),
+                refused("status.certificate is not base64-encoded PEM"),
             ),
         ] {
             assert_eq!(progress(&json!({ "status": status })), expected);

@@ -1,4 +1,4 @@
-//! Where the identity is kept: files that only the agent may read, or a Secret in the member.
+//! Persists the identity, in files that only the agent's user can read or in a Secret in the member.
 
 use std::{
     io,
@@ -11,12 +11,12 @@ use serde_json::{Value, json};
 
 use super::{Identity, IdentityError};
 
-/// The control plane's CA.
+/// The file or Secret key for the control plane's CA.
 const AUTHORITY: &str = "ca.crt";
-/// Key and certificate in one, so that they are replaced together.
+/// The file or Secret key for both the private key and the certificate, so that they are replaced atomically.
 const CLIENT: &str = "client.pem";
 
-/// One of the two places.
+/// The storage backend for the identity.
 #[derive(Clone)]
 pub enum Store {
     Directory(PathBuf),
@@ -44,7 +44,7 @@ impl Store {
         }
     }
 
-    /// `None`: there is none yet.
+    /// Loads the identity, or returns `None` if none is stored.
     pub async fn load(&self, cluster: &str) -> Result<Option<Identity>, IdentityError> {
         let parts = match self {
             Self::Directory(directory) => {
@@ -75,7 +75,7 @@ impl Store {
             .transpose()
     }
 
-    /// All or nothing, per file.
+    /// Saves the identity. Each file is replaced atomically.
     pub async fn save(&self, identity: &Identity) -> Result<(), IdentityError> {
         match self {
             Self::Directory(directory) => {
@@ -138,11 +138,11 @@ fn create_private(directory: &Path) -> io::Result<()> {
         .create(directory)
 }
 
-/// Writes beside the file and renames: a reader sees the old text or the new one.
+/// Writes a temporary file and renames it, so that a reader sees either the old or the new content.
 fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
     use std::{io::Write, os::unix::fs::OpenOptionsExt};
     let beside = path.with_extension("new");
-    // One that a crash left behind may have other permissions.
+    // A temporary file that a crash left behind may have other permissions.
     match std::fs::remove_file(&beside) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}

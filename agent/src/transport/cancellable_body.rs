@@ -1,4 +1,4 @@
-//! The body of an answer, which ends early when the agent goes to another server: what is watched is watched there.
+//! A response body that can be cancelled, so that watches end and restart on the new server after a server switch.
 
 use std::{
     pin::Pin,
@@ -10,14 +10,14 @@ use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
-/// See the [module](self).
+/// A response body that ends early when its token is cancelled.
 pub struct Ending {
     body: Incoming,
     left: Option<Pin<Box<WaitForCancellationFutureOwned>>>,
 }
 
 impl Ending {
-    /// With `left` it ends when that is cancelled.
+    /// Wraps a body. Without a `cancelled` token, the body is passed through unchanged.
     pub fn new(body: Incoming, left: Option<CancellationToken>) -> Self {
         Self {
             body,

@@ -1,5 +1,5 @@
-//! The way to the control plane: one connection over HTTP/2 to one of its servers, with credentials that can be exchanged
-//! while requests are under way. When it ends, or whoever answers cannot serve, [`Choice`] says where to go on.
+//! The agent's single HTTP/2 connection to the control plane. Its credentials can be rotated while requests are in flight. When
+//! the connection breaks or the server cannot serve, [`EndpointSelector`] picks the next server.
 
 use std::{
     future::Future,
@@ -30,19 +30,19 @@ use super::{
 };
 use crate::readiness::Vitals;
 
-/// A connection that does not answer a ping for [`PING_TIMEOUT`] is given up.
+/// The HTTP/2 keepalive interval. A connection is closed if a ping gets no response within [`PING_TIMEOUT`].
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
 const STREAM_WINDOW: u32 = 256 * 1024;
 const CONNECTION_WINDOW: u32 = 1024 * 1024;
-/// For a server that the agent would rather talk to, to say that it is ready.
+/// The timeout of the `/readyz` probe of a preferred server.
 const TRY_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Who the agent is on this connection.
+/// The credentials of a connection.
 #[derive(Clone)]
 pub struct Credentials {
     pub tls: Arc<ClientConfig>,
-    /// A bootstrap token, before there is a certificate.
+    /// The bootstrap token, which is used until the agent has a certificate.
     pub bearer: Option<HeaderValue>,
 }
 
@@ -57,17 +57,17 @@ struct Shared {
     vitals: Arc<Vitals>,
 }
 
-/// One connection: it is dialled with the first request, and never again.
+/// One connection. It is dialled on the first request, and is replaced rather than redialled.
 #[derive(Clone)]
 struct Open {
     client: Client<Connector, Body>,
     credentials: Credentials,
     server: Uri,
-    /// Whether the connection was there.
+    /// Whether the connection was ever established.
     connected: Arc<AtomicBool>,
-    /// No request goes out before.
+    /// The end of the reconnect backoff. No request is sent before it.
     from: Instant,
-    /// The agent talks to another server: watches go there.
+    /// Cancelled when the agent leaves this server, which ends its watches.
     left: CancellationToken,
 }
 
@@ -81,7 +81,7 @@ impl Open {
             .http2_only(true)
             .http2_initial_stream_window_size(STREAM_WINDOW)
             .http2_initial_connection_window_size(CONNECTION_WINDOW)
-            // The control plane keeps no table of headers for each of its agents: answers have few.
+            // This saves the control plane an HPACK table per agent. Responses have few headers to compress.
             .http2_header_table_size(0)
             .http2_keep_alive_interval(PING_INTERVAL)
             .http2_keep_alive_timeout(PING_TIMEOUT)
@@ -112,7 +112,7 @@ impl Open {
 }
 
 impl Channel {
-    /// Nothing is dialled until the first request.
+    /// Creates a channel. It connects on the first request.
     pub fn new(servers: &Servers, credentials: Credentials, vitals: Arc<Vitals>) -> Self {
         let now = Instant::now();
         let choice = Choice::new(servers, now);
@@ -126,31 +126,31 @@ impl Channel {
         }))
     }
 
-    /// New requests go out under these credentials, on a new connection. Those under way end on the old one, which
-    /// closes after the last of them.
+    /// Switches to new credentials on a new connection. Requests in flight complete on the old connection, which closes after
+    /// the last of them.
     pub fn exchange(&self, credentials: Credentials) {
         let mut open = self.0.open.write();
         let (server, from, left) = (open.server.clone(), open.from, open.left.clone());
         *open = Open::new(credentials, server, from, left);
     }
 
-    /// A client for everything above HTTP.
+    /// Returns a Kubernetes client that uses this channel.
     pub fn client(&self) -> kube::Client {
         kube::Client::new(self.clone(), "default")
     }
 
-    /// Waits until a request would go out at once. The token is cancelled when the agent leaves the server that gets it.
+    /// Waits out any reconnect backoff. The returned token is cancelled when the agent leaves the current server.
     pub async fn server(&self) -> CancellationToken {
         self.0.open().await.left
     }
 
-    /// Goes to another server, if there is any to try: this one takes no heartbeats.
+    /// Switches to another server, if one is available, because the current one does not accept heartbeats.
     pub fn go_elsewhere(&self) {
         let open = self.0.open.read().clone();
         self.0.leave(&open, Trouble::Refuses);
     }
 
-    /// Goes back to a server that the agent would rather talk to, whenever one is ready again. Ends only with the task.
+    /// Fails back to a preferred server whenever one is ready again. Runs until the task is aborted.
     pub async fn keep_near(self) {
         loop {
             tokio::time::sleep(self.0.spread.mul_f64(rand::random_range(0.5..1.5))).await;
@@ -165,7 +165,7 @@ impl Channel {
             let mut open = self.0.open.write();
             self.0.choice.lock().tried(at, serves, Instant::now());
             if serves {
-                tracing::info!(from = %open.server, to = %candidate.server, "back to a server of the agent's own choice");
+                tracing::info!(from = %open.server, to = %candidate.server, "switched back to a preferred control plane server");
                 std::mem::replace(&mut *open, candidate).left.cancel();
             }
         }
@@ -181,7 +181,7 @@ async fn is_ready(candidate: &Open) -> bool {
 }
 
 impl Shared {
-    /// Passes on to the next server, unless somebody did already.
+    /// Replaces the connection `from` with one to the next server, unless another task has already replaced it.
     fn leave(&self, from: &Open, why: Trouble) {
         let mut open = self.open.write();
         if !open.is(from) {
@@ -193,13 +193,13 @@ impl Shared {
             return;
         };
         let next = choice.current().clone();
-        tracing::info!(from = %open.server, to = %next, ?why, ?rest, "going to another server");
+        tracing::info!(from = %open.server, to = %next, ?why, ?rest, "control plane server unavailable, reconnecting after backoff");
         let credentials = open.credentials.clone();
         let next = Open::new(credentials, next, now + rest, CancellationToken::new());
         std::mem::replace(&mut *open, next).left.cancel();
     }
 
-    /// The connection of now, when it may be used.
+    /// Returns the current connection once its backoff has passed.
     async fn open(&self) -> Open {
         loop {
             let open = self.open.read().clone();
@@ -242,7 +242,7 @@ impl Shared {
                     Trouble::Unreachable
                 };
                 self.leave(&open, why);
-                // Nothing was sent: the same request may go elsewhere. The end of a connection is no failure of a server.
+                // Nothing was sent, so the request can be retried. A connection that merely closed does not use up an attempt.
                 tries = tries.saturating_sub(usize::from(!was_connected));
                 if let Some(copy) = copy.filter(|_| tries > 0) {
                     body = copy;
@@ -260,7 +260,7 @@ impl Shared {
     }
 }
 
-/// `path` at `server`, which may have a path of its own.
+/// Joins a request path to a server URL, which may have a path prefix.
 fn at(server: &Uri, path: &Uri) -> Result<Uri, http::Error> {
     let prefix = server.path().trim_end_matches('/');
     let path = path.path_and_query().map_or("/", |path| path.as_str());

@@ -1,4 +1,4 @@
-//! TCP and TLS to one server, with a deadline over both.
+//! A TCP and TLS connector with a connect timeout.
 
 use std::{
     future::Future,
@@ -22,16 +22,16 @@ use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
-/// Name resolution, TCP and TLS together.
+/// The timeout for name resolution, the TCP connect and the TLS handshake together.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Opens connections; `http` URLs go without TLS.
 #[derive(Clone)]
 pub struct Connector {
     tls: Option<Arc<ClientConfig>>,
-    /// Checked in place of the URL's host.
+    /// The name to verify in the server's certificate, instead of the URL's host.
     server_name: Option<ServerName<'static>>,
-    /// Set when there is a connection. There is no second one.
+    /// If present, the connector connects only once, and sets this flag when it has.
     connected: Option<Arc<AtomicBool>>,
 }
 
@@ -44,7 +44,7 @@ impl Connector {
         }
     }
 
-    /// One that makes one connection, and says so here.
+    /// Limits the connector to one connection, and sets `connected` when that is established.
     #[must_use]
     pub fn once(mut self, connected: Arc<AtomicBool>) -> Self {
         self.connected = Some(connected);
@@ -57,14 +57,14 @@ impl Connector {
         if was_connected == Some(true) {
             return Err(io::Error::new(
                 io::ErrorKind::ConnectionAborted,
-                "the connection ended",
+                "the connection was closed",
             ));
         }
         let deadline = tokio::time::timeout(CONNECT_DEADLINE, self.connect_now(&uri));
         let stream = deadline.await.unwrap_or_else(|_| {
             Err(io::Error::new(
                 io::ErrorKind::TimedOut,
-                format!("no connection within {}s", CONNECT_DEADLINE.as_secs()),
+                format!("connect timed out after {}s", CONNECT_DEADLINE.as_secs()),
             ))
         })?;
         if let Some(connected) = connected {
@@ -76,7 +76,7 @@ impl Connector {
     async fn connect_now(self, uri: &Uri) -> io::Result<Stream> {
         let host = uri
             .host()
-            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "the URL names no host"))?
+            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "the URL has no host"))?
             .trim_start_matches('[')
             .trim_end_matches(']');
         let secure = uri.scheme_str() == Some("https");
@@ -89,7 +89,7 @@ impl Connector {
         let Some(tls) = self.tls else {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidInput,
-                "there are no credentials for a TLS connection",
+                "no TLS configuration for an https URL",
             ));
         };
         let name = match self.server_name {

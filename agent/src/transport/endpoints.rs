@@ -1,14 +1,14 @@
-//! Which of the control plane's servers an agent talks to, and when it dials another one.
+//! Selects the control plane server that an agent connects to, with failover and failback.
 //!
-//! 1. Each agent has an order of its own, by its name: a fleet spreads evenly, and an agent that starts again comes back.
+//! 1. Each agent orders the servers by a hash of its cluster name, so a fleet spreads evenly and a restart picks the same server.
 //! 2. Fallback servers come after all others.
-//! 3. It stays where it is for as long as it is served.
-//! 4. When its connection breaks it waits for a random part of [`spread`](Servers::spread): of ten thousand that lost the
-//!    same server few come at the same moment.
-//! 5. A server that does not serve is avoided, for longer each time. While all of them are, it dials seldom, and keeps a
-//!    connection whose other end refuses heartbeats: that one may serve again any moment.
-//! 6. A server that was lost is the last choice for some minutes. Then the agent goes back to it, so that servers that were
-//!    restarted one after the other end up with their share.
+//! 3. An agent stays with a working server, except to fail back to one that is earlier in its order.
+//! 4. When its connection breaks, an agent waits for a random part of [`Servers::reconnect_jitter`], so that ten thousand agents
+//!    that lost the same server do not reconnect at once.
+//! 5. A failing server is avoided with exponential backoff. While all servers are avoided, the agent dials rarely, and keeps a
+//!    connection to a server that rejects heartbeats, because that server may recover at any moment.
+//! 6. A server whose connection broke is the last choice for some minutes. Then the agent fails back to it, so that the load
+//!    evens out after a rolling restart.
 
 use std::time::Duration;
 
@@ -17,44 +17,44 @@ use http::Uri;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
-/// An agent goes back to a server that it lost after so many spreads at least, and ten times as many at most.
+/// The minimum delay before failing back to a lost server, in multiples of the reconnect jitter. The maximum is ten times that.
 const AWAY: u32 = 12;
-/// A server that does not serve is avoided for one spread, and up to this many after further failures. One that was in use
-/// for longer begins anew.
+/// The maximum time for which a failing server is avoided, in multiples of the reconnect jitter. The backoff starts at one, and
+/// is reset for a server that was in use for longer than this.
 const MOST_AVOIDED: u32 = 12;
-/// With all servers in trouble, the longest rest between two dials, in spreads.
+/// The maximum delay between dials while all servers are failing, in multiples of the reconnect jitter.
 const MOST_RESTED: u32 = 4;
 
-/// Where the control plane is, as the agent was told.
+/// The configured control plane servers.
 #[derive(Clone, Debug)]
 pub struct Servers {
-    /// At least one.
+    /// The URLs from `--server`. There is at least one.
     pub near: Vec<Uri>,
-    /// Used while none of the others answers.
+    /// The URLs that are used only while no primary server is available.
     pub fallback: Vec<Uri>,
-    /// Whose order of them it is: the name of the cluster.
+    /// The cluster name, which determines the agent's order of the servers.
     pub cluster: String,
-    /// Within what time agents that lose a server come to another one.
+    /// The time window over which agents that lose a server reconnect.
     pub spread: Duration,
 }
 
-/// Why a server is left.
+/// The reason for leaving a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
-    /// The connection ended.
+    /// An established connection was closed.
     Lost,
-    /// There was none.
+    /// No connection could be established.
     Unreachable,
-    /// It takes no heartbeats, or leaves them unanswered.
+    /// The server rejects heartbeats or does not respond to them.
     Refuses,
 }
 
 #[derive(Debug)]
 struct Candidate {
     uri: Uri,
-    /// It was lost, and may be gone again soon.
+    /// The time until which the server is the last choice, after its connection broke.
     lost_until: Option<Instant>,
-    /// It did not serve.
+    /// The end of the backoff after a failure.
     avoided_until: Option<Instant>,
     failures: u32,
 }
@@ -64,26 +64,26 @@ impl Candidate {
         self.avoided_until.is_some_and(|until| until > now)
     }
 
-    /// For longer than the last time.
+    /// Avoids the server for an exponentially growing time.
     fn avoid(&mut self, spread: Duration, now: Instant, draw: f64) {
         let delay = backoff::exponential(spread, spread * MOST_AVOIDED, self.failures);
         self.failures = self.failures.saturating_add(1);
         self.avoided_until = Some(now + delay.mul_f64(0.5 + draw / 2.0));
     }
 
-    /// `None`, which comes first: there is nothing against it.
+    /// Returns `lost_until` if it is in the future. `None` sorts first, so servers without a recent loss are preferred.
     fn lost(&self, now: Instant) -> Option<Instant> {
         self.lost_until.filter(|until| *until > now)
     }
 }
 
-/// See the [module](self).
+/// The state of one agent's server selection, which follows the rules of this [module](self).
 #[derive(Debug)]
 pub struct Choice {
     candidates: Vec<Candidate>,
     spread: Duration,
     current: usize,
-    /// When that became the current one.
+    /// The time at which the current server was selected.
     since: Instant,
 }
 
@@ -116,13 +116,13 @@ impl Choice {
         self.candidates.len()
     }
 
-    /// The server in use.
+    /// Returns the server in use.
     pub fn current(&self) -> &Uri {
         &self.candidates[self.current].uri
     }
 
-    /// Leaves the server in use, and says how long to wait before the next one is dialled, which may be the same. `None`: it
-    /// is better to stay. `draw` is random, from 0 to 1.
+    /// Leaves the current server, and returns the delay before dialling the next one, which may be the same. Returns `None` if
+    /// the agent should stay connected. `random` is between 0 and 1.
     pub fn leave(&mut self, why: Trouble, now: Instant, draw: f64) -> Option<Duration> {
         let spread = self.spread;
         let other = (0..self.candidates.len())
@@ -161,7 +161,7 @@ impl Choice {
         Some(rest.min(spread * MOST_RESTED).mul_f64(0.5 + draw / 2.0))
     }
 
-    /// A server that comes before the one in use, and may be tried again.
+    /// Returns a server that is preferred over the current one and may be tried again.
     pub fn better(&self, now: Instant) -> Option<(usize, Uri)> {
         let before = self.candidates[..self.current].iter().enumerate();
         before
@@ -170,7 +170,7 @@ impl Choice {
             .next()
     }
 
-    /// How it went with the one that [`better`](Self::better) gave: it is the one in use now, or is avoided for longer.
+    /// Records the probe of a [`failback_candidate`](Self::failback_candidate): selects it, or extends its backoff.
     pub fn tried(&mut self, at: usize, serves: bool, now: Instant) {
         if serves {
             self.current = at;
@@ -225,17 +225,17 @@ mod tests {
         let mut dials = [0; 50];
         for choice in fleet.iter_mut().filter(|choice| name(choice) == "a") {
             let wait = choice.leave(Trouble::Lost, now, rand::random_range(0.0..1.0));
-            let wait = wait.expect("it goes");
+            let wait = wait.expect("the agent leaves a lost server");
             let tenth = usize::try_from(wait.as_millis() / 100).unwrap();
             dials[tenth] += 1;
         }
-        // 3,300 in 5 s are 66 in a tenth of a second.
+        // 3,300 dials in 5 s average 66 per 100 ms.
         assert!(dials.iter().all(|dials| *dials < 120), "{dials:?}");
         let [a, b, c] = shares(&fleet);
         assert_eq!(a, 0);
         assert!(b.abs_diff(c) < 500, "{b} {c}");
 
-        // It comes back, and so do they: a few at a time.
+        // The server recovers, and its agents fail back gradually.
         let mut returned = Vec::new();
         for minute in 1..=10 {
             let now = now + Duration::from_mins(minute) + SPREAD;
@@ -268,7 +268,7 @@ mod tests {
             choice.leave(Trouble::Unreachable, now, 0.5);
             assert_eq!(name(&choice), "far");
             assert!(choice.better(now).is_none());
-            let (at, _) = choice.better(now + SPREAD).expect("a near one");
+            let (at, _) = choice.better(now + SPREAD).expect("a primary server");
             choice.tried(at, true, now + SPREAD);
             assert_ne!(name(&choice), "far");
         }
@@ -283,7 +283,7 @@ mod tests {
             let mut dials = 0;
             while now < end {
                 let draw = rand::random_range(0.0..1.0);
-                // Who is refused, and has nowhere to go, says again that it is alive.
+                // An agent whose heartbeat is rejected and that has no other server retries on the same connection.
                 let wait = choice.leave(why, now, draw);
                 assert!(wait.is_none_or(|wait| wait <= SPREAD * MOST_RESTED));
                 dials += u32::from(wait.is_some());

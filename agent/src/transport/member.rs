@@ -1,4 +1,4 @@
-//! The client of the member's own API server.
+//! Builds the client for the member's API server.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,22 +21,22 @@ const PING: Duration = Duration::from_secs(10);
 const STREAM_WINDOW: u32 = 512 * 1024;
 const CONNECTION_WINDOW: u32 = 2 * 1024 * 1024;
 
-/// Why there is no client for the member. All of it is a matter of configuration.
+/// A configuration error that prevents building the client.
 #[derive(Debug, thiserror::Error)]
 pub enum MemberError {
     #[error("--kubeconfig {path}: {cause}")]
     Kubeconfig { path: String, cause: String },
-    #[error("the pod's service account cannot be used: {0}")]
+    #[error("failed to load the pod's service account credentials: {0}")]
     InCluster(#[from] kube::config::InClusterError),
-    #[error("the member's credentials cannot be used: {0}")]
+    #[error("failed to load the member cluster's credentials: {0}")]
     Credentials(#[from] kube::Error),
-    #[error("the kubeconfig asks for a proxy ({0}), which the agent does not support")]
+    #[error("a proxy is configured for the member cluster ({0}), which the agent does not support")]
     Proxy(http::Uri),
     #[error("the kubeconfig's tls-server-name {0:?} is not a host name")]
     ServerName(String),
 }
 
-/// A client for the member and the URL that it goes to. Nothing is dialled yet.
+/// Returns a client for the member and its API server's URL. The client connects on the first request.
 pub async fn connect(access: &MemberAccess) -> Result<(kube::Client, http::Uri), MemberError> {
     let config = match access {
         MemberAccess::InCluster => Config::incluster()?,

@@ -1,6 +1,6 @@
-//! How the agent talks: one HTTP/2 connection per side, deadlines on every request, and errors that tell who failed.
+//! HTTP and TLS transport to the control plane and the member: one connection to each, and errors that name the failed server.
 //!
-//! What is asked and what the answers mean is for the modules above.
+//! The callers build the API requests and interpret the responses.
 
 mod cancellable_body;
 mod channel;

@@ -1,4 +1,4 @@
-//! Whom the agent believes: certificate authorities, and at enrolment the pin of one.
+//! TLS client configuration: verification against a CA, and the CA pin that is used during bootstrap.
 
 use std::sync::Arc;
 
@@ -12,12 +12,12 @@ use rustls::{
 use sha2::{Digest, Sha256};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// What is wrong with keys or certificates.
+/// An error in a key or a certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum TrustError {
-    #[error("holds no certificate")]
+    #[error("the CA bundle contains no certificate")]
     NoCertificate,
-    #[error("not a certificate: {0}")]
+    #[error("failed to parse certificate: {0}")]
     Malformed(String),
     #[error(transparent)]
     Tls(#[from] rustls::Error),
@@ -27,7 +27,7 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(aws_lc_rs::default_provider())
 }
 
-/// TLS that believes these authorities and shows this certificate, if any.
+/// Returns a TLS configuration that trusts these CAs and presents the client certificate, if one is given.
 pub fn client_config(
     authorities: &[CertificateDer<'static>],
     identity: Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>,
@@ -48,25 +48,25 @@ pub fn client_config(
     }))
 }
 
-/// Whether the certificate's public key is the pinned one.
+/// Returns whether the SHA-256 hash of the certificate's public key equals the pin.
 pub fn pinned(certificate: &CertificateDer<'_>, pin: &[u8; 32]) -> Result<bool, TrustError> {
     let (_, parsed) = X509Certificate::from_der(certificate)
         .map_err(|error| TrustError::Malformed(error.to_string()))?;
     Ok(Sha256::digest(parsed.public_key().raw).as_slice() == pin)
 }
 
-/// The chains that servers showed on an [`unverified`] connection.
+/// The certificate chain that a server presented on an [`unverified`] connection.
 #[derive(Clone, Debug, Default)]
 pub struct Presented(Arc<Mutex<Vec<CertificateDer<'static>>>>);
 
 impl Presented {
-    /// The last chain, end entity first.
+    /// Returns the last chain, with the leaf certificate first.
     pub fn chain(&self) -> Vec<CertificateDer<'static>> {
         self.0.lock().clone()
     }
 }
 
-/// TLS that believes anybody, to read what is public and to see the chain. Nothing secret may go over it.
+/// Returns a TLS configuration that skips verification, to read public data and record the chain. Never send secrets over it.
 pub fn unverified() -> Result<(Arc<ClientConfig>, Presented), TrustError> {
     let presented = Presented::default();
     let config = ClientConfig::builder_with_provider(provider())
@@ -80,7 +80,7 @@ pub fn unverified() -> Result<(Arc<ClientConfig>, Presented), TrustError> {
     Ok((Arc::new(config), presented))
 }
 
-/// Takes any chain, and remembers it.
+/// A verifier that accepts any chain and records it.
 #[derive(Debug)]
 struct Witness {
     presented: Presented,

@@ -23,11 +23,11 @@ use super::{
 };
 use crate::client::Failure;
 
-/// The attempts at writes that are conditional on a resourceVersion, which a controller's status update outdates.
+/// The maximum number of attempts at a write that is conditional on a resourceVersion, which any status update invalidates.
 const ATTEMPTS: usize = 5;
 
 impl Reconciler {
-    /// Applies a manifest, or returns the result that is reported instead.
+    /// Applies a manifest. On failure, returns the outcome to report in the Work's status.
     pub(super) async fn apply(
         &self,
         work: &Work,
@@ -78,7 +78,7 @@ impl Reconciler {
         }
     }
 
-    /// Returns the Work's claim to an object if it allows a write.
+    /// Returns the Work's ownership of an object if it allows a write.
     async fn check_claim(
         &self,
         work: &Work,
@@ -91,16 +91,16 @@ impl Reconciler {
         let holder = live.and_then(|live| placed_by(live, work.namespace()));
         let why = match (&claim, holder.filter(|name| *name != work.name())) {
             (Claim::Going, _) => {
-                "the object in the member is being deleted; it is applied again when it is gone"
+                "the object is being deleted in the member cluster and will be recreated when the deletion completes"
                     .to_owned()
             }
             (Claim::Refused, _) => {
-                "the object is already in the member and was not placed by the fleet; it is left alone unless \
-                 the policy's conflictResolution is Overwrite"
+                "the object already exists in the member cluster and is not managed by Evenkeel; to adopt it, \
+                 set conflictResolution: Overwrite in the propagation policy"
                     .to_owned()
             }
             (_, Some(holder)) if self.still_places(work, holder, key).await? => {
-                format!("the object belongs to the Work {holder}, and two Works cannot place one object")
+                format!("the object belongs to the Work {holder}, and only one Work can manage an object")
             }
             _ => return Ok(claim),
         };
@@ -108,7 +108,7 @@ impl Reconciler {
         Err(Fate::Failed(why))
     }
 
-    /// Returns whether the Work `holder` is live and still names an object.
+    /// Returns whether the Work `holder` exists, is not being deleted, and still has a manifest for the object.
     async fn still_places(&self, work: &Work, holder: &str, key: &ObjectKey) -> Result<bool, Fate> {
         let holder = self.find_work(work.namespace(), holder).await;
         let holder = holder.map_err(|failure| Fate::Unasked(failure.to_string()))?;
@@ -139,7 +139,7 @@ impl Reconciler {
         tombstone::mark(&mut sent, work, live);
         let mut live = live.cloned();
         if let Some(found) = live.take() {
-            // An object of Karmada's agent has the fleet's label, and is taken over without Overwrite.
+            // An object of karmada-agent has the managed label, and is adopted without Overwrite.
             let takeover = *claim == Claim::TakeOver || !managed_fields::was_applied(&found);
             let entries = managed_fields::inherit(&found, &sent, takeover);
             let inherited = member::set_managed_fields(&self.member, path, found, entries).await?;
@@ -166,7 +166,7 @@ impl Reconciler {
         member::set_managed_fields(&self.member, path, stored, entries).await
     }
 
-    /// Adjusts a manifest so that applying it leaves the fields alone that the member decides.
+    /// Adjusts a manifest so that applying it preserves the fields that the member controls.
     async fn retain(&self, key: &ObjectKey, sent: &mut Value, live: &Value) -> Result<(), Failure> {
         retention::retain_job_selector(sent, live);
         let replicas = |object: &Value| object["spec"]["replicas"].as_i64();
@@ -233,12 +233,12 @@ fn is_unavailable(failure: &Failure) -> bool {
     failure.is_passing() && failure.code() != Some(500)
 }
 
-/// Returns the result of a failed write. `own` is the object if this Work placed it, and `is_known` says whether this process
-/// has applied it before. Only the first write after a restart of the agent may have been unnecessary.
+/// Returns the outcome of a failed write. `own` is the live object if this Work created it, and `is_known` says whether this
+/// process has applied it before. Only the first write after an agent restart may have been unnecessary.
 fn failed(failure: &Failure, own: Option<&Value>, is_known: bool) -> Fate {
     let why = match conflict(failure) {
         Some(Conflict::Applied(fields)) => format!(
-            "{fields}; they stay as they are unless the policy's conflictResolution is Overwrite"
+            "{fields}; to take ownership, set conflictResolution: Overwrite in the propagation policy"
         ),
         _ => failure.to_string(),
     };

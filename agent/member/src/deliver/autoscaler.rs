@@ -1,4 +1,4 @@
-//! The member's HorizontalPodAutoscalers: which one scales a workload, and when one stops doing so.
+//! Finds the HorizontalPodAutoscaler that scales a workload in the member, and detects when it is deleted or retargeted.
 
 use std::collections::HashMap;
 
@@ -93,7 +93,7 @@ pub async fn find(member: &Caller, key: &ObjectKey) -> Result<Option<Autoscaler>
     Ok(autoscalers.find(|autoscaler| autoscaler.targets(key)))
 }
 
-/// All autoscalers of the member.
+/// Returns the watch target for all HorizontalPodAutoscalers of the member.
 pub fn target() -> Target {
     Target {
         path: "/apis/autoscaling/v2/horizontalpodautoscalers".to_owned(),
@@ -101,7 +101,7 @@ pub fn target() -> Target {
     }
 }
 
-/// Sends the namespace in which an autoscaler was deleted or given another target, and `None` after a list.
+/// Sends the namespace in which an autoscaler was deleted or retargeted, and `None` (all namespaces) after a list.
 pub struct AutoscalerSink {
     targets: HashMap<Metadata, ScaleTarget>,
     changes: mpsc::Sender<Option<String>>,
@@ -136,7 +136,7 @@ impl Sink<Autoscaler> for AutoscalerSink {
                 Some(one.metadata.namespace)
             }
         };
-        // The receiver is dropped only when the agent ends.
+        // The receiver is dropped only at shutdown.
         let _ = self.changes.send(namespace).await;
     }
 
@@ -154,7 +154,7 @@ mod tests {
     #[test]
     fn the_template_decides_where_the_autoscaler_cannot_act() {
         for (name, active, template, live, expected) in [
-            ("it acts", "True", 9, 3, None),
+            ("the autoscaler is active", "True", 9, 3, None),
             ("the template stops the workload", "True", 0, 3, Some(0)),
             ("the workload was stopped", "False", 2, 0, Some(2)),
             ("no metrics, fewer in the template", "False", 1, 3, None),

@@ -1,28 +1,28 @@
-//! Fields that others hold, as the member's server names them when it refuses an apply.
+//! Classifies the field manager conflicts that the member's API server reports for a server-side apply.
 
 use kube::core::Status;
 
 use crate::client::Failure;
 
-/// The reason of a cause that names a field and its holder.
+/// The reason of a Status cause that names a field and its manager.
 const FIELD_HELD: &str = "FieldManagerConflict";
 
-/// What an apply ran into.
+/// The kind of a server-side apply conflict.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Conflict {
-    /// Others changed what we set: that is drift, and is taken back.
+    /// Other managers changed the fields with an update. That is drift, and the agent reverts it with a forced apply.
     Changed,
-    /// Others apply these fields as we do, and say what they should be: a fight that nobody would win. In words, field by
-    /// field.
+    /// Other managers own the fields through server-side apply, so forcing them would start an endless conflict. The text lists
+    /// the fields and their managers.
     Applied(String),
 }
 
-/// Who is named applies the field. Of those who only wrote it, the server says with what version, too.
+/// Returns whether a conflict message names a manager that uses server-side apply. Only updates are listed with an API version.
 fn applies(message: &str) -> bool {
     !message.contains("\" using ") && !message.contains("\" with subresource ")
 }
 
-/// The conflict that a request failed for, if it did for one.
+/// Returns the field manager conflict that caused a request to fail, if any.
 pub fn conflict(failure: &Failure) -> Option<Conflict> {
     let Failure::Refused(status) = failure else {
         return None;
@@ -39,11 +39,11 @@ pub fn conflict(failure: &Failure) -> Option<Conflict> {
     Some(if applied.is_empty() {
         Conflict::Changed
     } else {
-        Conflict::Applied(format!("others hold {}", applied.join(", ")))
+        Conflict::Applied(format!("another field manager owns {}", applied.join(", ")))
     })
 }
 
-/// Fields, each with what is said of its holder.
+/// Returns each conflicting field with the message that names its manager.
 fn held(status: &Status) -> Vec<(&str, &str)> {
     let causes = status.details.as_ref().map(|details| &details.causes);
     causes
@@ -80,10 +80,10 @@ mod tests {
                 "applied",
                 vec![edited, applied],
                 Some(Conflict::Applied(
-                    "others hold .spec.replicas (conflict with \"argocd-controller\")".into(),
+                    "another field manager owns .spec.replicas (conflict with \"argocd-controller\")".into(),
                 )),
             ),
-            ("another version", vec![], None),
+            ("resourceVersion conflict", vec![], None),
         ] {
             assert_eq!(conflict(&failure(&messages)), expected, "{name}");
         }

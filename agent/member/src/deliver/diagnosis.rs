@@ -1,8 +1,8 @@
-//! Finds out why the pods of a workload do not run, in the member's own words.
+//! Finds out why the pods of a workload are not running, from the member's conditions, container states and events.
 //!
 //! A quota or an admission rule that rejects pods shows in the workload's `ReplicaFailure` condition or in its `FailedCreate`
-//! events. An unschedulable pod, an image that cannot be pulled and a crashing container show in the pods. The agent asks only
-//! while a workload is not healthy, so a healthy member pays nothing.
+//! events. An unschedulable pod, an image that cannot be pulled and a crashing container show in the pods. The agent queries
+//! them only while a workload is unhealthy, so healthy workloads cause no requests.
 
 use evenkeel_shared::{job::final_condition, work::Health};
 use serde_json::Value;
@@ -18,7 +18,7 @@ const SAMPLE: usize = 20;
 /// A container passes through these states on its way to running.
 const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 
-/// The cause of pods that do not run.
+/// The reason why pods are not running.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cause {
     pub reason: String,
@@ -53,7 +53,7 @@ pub fn is_suspect(key: &ObjectKey, placed: &Placed) -> bool {
     has_pods && placed.health != Health::Healthy
 }
 
-/// Asks the member why the pods of an object do not run. Returns `None` if the member names no cause.
+/// Queries the member for the reason why an object's pods are not running. Returns `None` if the member reports none.
 pub async fn diagnose(
     member: &Caller,
     key: &ObjectKey,

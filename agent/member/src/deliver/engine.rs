@@ -1,7 +1,7 @@
-//! All Works: which are to be gone over, when, and what the member's events mean for them.
+//! The Work controller: watches Works and their objects in the member, and schedules reconciles.
 //!
-//! One task holds everything, so nothing is locked. A Work is gone over by at most one task at a time; what happens to
-//! its objects meanwhile waits for that task's end.
+//! One task owns all state, so no locks are needed. A Work has at most one reconcile in flight. Events for its objects that
+//! arrive meanwhile are deferred until that reconcile ends.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -32,33 +32,33 @@ use crate::{
     watcher::{Event, Sink, Target, follow},
 };
 
-/// Works that are gone over at the same time.
+/// The maximum number of Works that are reconciled concurrently.
 const AT_ONCE: usize = 8;
 const QUEUE: usize = 256;
-/// Corrections that follow each other faster are a fight, and are spaced out.
+/// Drift that recurs within this time indicates a competing controller, so further corrections back off.
 const FIGHT: Duration = Duration::from_secs(10);
 
-/// What the engine works with.
+/// The controller that applies one cluster's Works to the member.
 pub struct Engine {
     pub cluster: String,
     pub control: Caller,
     pub member: Caller,
     pub served: watch::Receiver<watchers::Served>,
-    /// Asks for a new discovery.
+    /// Triggers a refresh of API discovery.
     pub discover: Arc<Notify>,
     pub ready: watch::Receiver<bool>,
-    /// Hears of every Work.
+    /// The index of Works that request pod locations. It receives every Work event.
     pub asked: Arc<Asked>,
     pub metrics: Metrics,
 }
 
-/// Where the Works of a cluster are.
+/// Returns the API path of a cluster's Works.
 pub fn works_of(cluster: &str) -> String {
     let namespace = execution_namespace(cluster);
     format!("/apis/work.karmada.io/v1alpha1/namespaces/{namespace}/works")
 }
 
-/// News for the engine.
+/// A watch event for a Work or for an object in the member.
 enum News {
     Work(Event<Box<Work>>),
     Object(Served, Event<Value>),
@@ -76,12 +76,12 @@ impl Sink<Work> for WorkSink {
             Event::Changed(work) => Event::Changed(Box::new(work)),
             Event::Deleted(work) => Event::Deleted(Box::new(work)),
         };
-        // The engine is gone only when the agent ends.
+        // The receiver is dropped only at shutdown.
         let _ = self.0.send(News::Work(event)).await;
     }
 
     fn trouble(&mut self, failure: &Failure) {
-        tracing::debug!(error = %failure, "Works cannot be watched; the last known ones stay");
+        tracing::debug!(error = %failure, "failed to watch Works, using the cached ones");
     }
 }
 
@@ -95,12 +95,12 @@ impl Sink<Value> for ObjectSink {
     }
 
     fn trouble(&mut self, failure: &Failure) {
-        tracing::debug!(kind = self.0.kind, error = %failure, "placed objects cannot be watched");
+        tracing::debug!(kind = self.0.kind, error = %failure, "failed to watch managed objects");
     }
 }
 
 impl Engine {
-    /// Delivers for ever. Ends only with the task.
+    /// Runs the controller until its task is aborted.
     pub async fn run(mut self) {
         let (sender, mut news) = mpsc::channel(QUEUE);
         let mut followers = JoinSet::new();
@@ -137,7 +137,7 @@ impl Engine {
                         self.watch_placed(&mut state, &mut followers, &sender);
                         self.watch_autoscalers(&mut state, &mut followers, &autoscaler_sender);
                     }
-                    Err(error) => tracing::error!(%error, "a pass over a Work failed"),
+                    Err(error) => tracing::error!(%error, "Work reconcile task failed"),
                 },
                 // Both senders live as long as the agent.
                 Ok(()) = self.served.changed() => state.retry_all(),
@@ -162,7 +162,7 @@ impl Engine {
     }
 
     fn start(&self, state: &mut State, passes: &mut JoinSet<(Arc<Work>, Pass)>) {
-        // Before the member was discovered nothing has a path.
+        // Request paths are unknown until the first API discovery has succeeded.
         let is_discovered = self.served.borrow().known;
         while is_discovered && passes.len() < AT_ONCE {
             let Some((_, name)) = state.queue.pop_first() else {
@@ -189,7 +189,11 @@ impl Engine {
         let outcome = match &pass.unfinished {
             None => metrics::OK,
             Some(why) => {
-                tracing::info!(work = name, error = why, "work not finished");
+                tracing::info!(
+                    work = name,
+                    error = why,
+                    "failed to reconcile Work, requeueing"
+                );
                 metrics::FAILED
             }
         };
@@ -202,7 +206,7 @@ impl Engine {
         }
         let entry = state.entries.get(name);
         if entry.is_some_and(|entry| entry.work.metadata.uid != work.metadata.uid) {
-            // Another Work has taken the name meanwhile.
+            // The Work was deleted and recreated under the same name during the reconcile.
             return;
         }
         if pass.retired {
@@ -261,7 +265,7 @@ impl Engine {
         self.metrics.placed_objects.set(placed);
     }
 
-    /// Lets Works that created one object at the same time read it again. All but its owner then fail.
+    /// Re-reads an object that several Works created concurrently. All Works but its owner then fail.
     fn settle_ownership(&self, state: &mut State, key: &ObjectKey) {
         let holders = state.placed(|other, _| other == key);
         if holders.len() > 1 {
@@ -271,7 +275,7 @@ impl Engine {
         }
     }
 
-    /// Watches the member's autoscalers while one of them decides the replicas of a placed workload.
+    /// Watches the member's autoscalers while one of them controls the replicas of an applied workload.
     fn watch_autoscalers(
         &self,
         state: &mut State,
@@ -293,7 +297,7 @@ impl Engine {
         }
     }
 
-    /// Applies the autoscaled workloads of a namespace, or of all namespaces, again: their autoscaler may be gone.
+    /// Reapplies the autoscaled workloads of a namespace, or of all namespaces, because their autoscaler may have been deleted.
     fn autoscalers_changed(&self, state: &mut State, namespace: Option<&String>) {
         let affected = state.placed(|key, placed| {
             placed.autoscaled && namespace.is_none_or(|namespace| key.namespace == *namespace)
@@ -303,7 +307,7 @@ impl Engine {
         }
     }
 
-    /// Watches every kind of which an object is placed or was deleted, and no other.
+    /// Watches exactly the kinds of which the agent has applied or deleted an object.
     fn watch_placed(
         &self,
         state: &mut State,
@@ -342,7 +346,7 @@ impl Engine {
         }
     }
 
-    /// Handles an event of the member. Returns the key and uid of an object that the agent has deleted and that is back.
+    /// Handles a watch event of the member. Returns the key and uid of an object that the agent deleted and that has reappeared.
     fn object(
         &self,
         state: &mut State,
@@ -353,7 +357,7 @@ impl Engine {
             return None;
         }
         if served.kind == "CustomResourceDefinition" {
-            // What it defines waits until the member is known to serve it, and so does placement.
+            // Both applying and scheduling custom resources wait until discovery lists their kind.
             self.discover.notify_one();
         }
         match event {
@@ -362,7 +366,7 @@ impl Engine {
             }
             Event::Synced => {
                 let seen = state.seen.remove(served)?;
-                // A shared namespace has no label by which a list would find it.
+                // A shared namespace lacks the managed label, so the list never includes it.
                 for (shared, observation) in
                     [(false, Observation::Missing), (true, Observation::Doubted)]
                 {
@@ -395,9 +399,9 @@ impl Engine {
         None
     }
 
-    /// Returns the name of the Work of this cluster that placed an object, and the object's key.
+    /// Returns the name of this cluster's Work that owns an object, and the object's key.
     fn identify(&self, served: &Served, object: &mut Value) -> Option<(String, ObjectKey)> {
-        // The items of a list do not say what they are.
+        // List items have no apiVersion or kind.
         let fields = object.as_object_mut()?;
         fields.insert("apiVersion".to_owned(), json!(served.api_version));
         fields.insert("kind".to_owned(), json!(served.kind));
@@ -423,7 +427,7 @@ impl Engine {
             Meaning::Nothing => {}
             Meaning::Report => {
                 if key.rank() == 1 {
-                    // A definition that turned Established: what it defines can be placed here from now on.
+                    // A CRD may have become Established, which makes its kind available for scheduling.
                     self.discover.notify_one();
                 }
                 state.enqueue(name);
@@ -431,7 +435,7 @@ impl Engine {
             Meaning::Drift => {
                 self.metrics.drift_corrections.inc();
                 let gone = matches!(observation, Observation::Deleted(_) | Observation::Missing);
-                tracing::info!(work = name, object = %key, gone, "set right after a change by others");
+                tracing::info!(work = name, object = %key, gone, "drift detected in the member cluster, reapplying object");
                 let now = Instant::now();
                 let fight = entry
                     .corrected

@@ -1,5 +1,5 @@
-//! Works in memory, and what is known of their objects: which are to be gone over, when, and what news mean for them.
-//! Time is passed in; nothing here waits.
+//! The Work controller's state: cached Works and their applied objects, the work queue, retry timers and drift detection.
+//! Nothing in this module waits; the caller passes in the time.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet, VecDeque},
@@ -25,32 +25,32 @@ const DIAGNOSIS_FIRST: Duration = Duration::from_secs(2);
 /// The number of deleted objects that are remembered in case a restore of the member brings them back.
 const REMEMBERED_DELETIONS: usize = 4096;
 
-/// What the watch of a member says about one object.
+/// A watch observation of one object in the member.
 #[derive(Clone, Debug)]
 pub enum Observation {
-    /// A list has the object. A list counts whatever its resourceVersions are, because the member may have been restored.
+    /// A list contains the object. A list is accepted whatever its resourceVersions are, since the member may have been restored.
     Listed(Value),
     Changed(Value),
     /// The object was deleted in this final state.
     Deleted(Value),
     /// A complete list lacks the object.
     Missing,
-    /// The watch says nothing, but the last apply may be outdated.
+    /// The watch reported no change, but the last apply may be outdated.
     Doubted,
 }
 
-/// A Work and what is known of its objects.
+/// A cached Work with its applied objects and retry state.
 pub struct Entry {
     pub work: Arc<Work>,
     pub objects: Objects,
     pub running: bool,
-    /// To be gone over again after the running pass.
+    /// Whether the Work is requeued when the running reconcile ends.
     pub again: bool,
     pub backoff: Backoff,
     due: Option<Instant>,
-    /// The observations that came while a pass was running.
+    /// The observations that arrived during the running reconcile.
     pub waiting: HashMap<ObjectKey, Observation>,
-    /// When the member is next asked why pods do not run.
+    /// The time of the next diagnosis of pods that are not running.
     pub diagnosis: Option<Instant>,
     pub diagnoses: Backoff,
     pub corrected: Option<Instant>,
@@ -74,7 +74,7 @@ impl Entry {
         }
     }
 
-    /// Keeps an observation until the running pass ends. A change does not weaken what was observed before it.
+    /// Defers an observation until the running reconcile ends. A later change never hides an earlier list, recheck or deletion.
     pub fn postpone(&mut self, key: &ObjectKey, observation: Observation) {
         let observation = match (self.waiting.remove(key), observation) {
             (Some(Observation::Listed(_)), Observation::Changed(live)) => Observation::Listed(live),
@@ -99,7 +99,7 @@ impl Entry {
         ranks.min().unwrap_or(2)
     }
 
-    /// The manifest of an object, as it is applied.
+    /// Returns the manifest of an object in the form in which it is applied.
     fn desired(&self, key: &ObjectKey) -> Option<Value> {
         let manifests = &self.work.spec.workload.manifests;
         let found = manifests.iter().find(|manifest| {
@@ -114,30 +114,30 @@ impl Entry {
     }
 }
 
-/// What an object's news means.
+/// The effect of an observation on the object's Work.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Meaning {
     Nothing,
-    /// Its status is other than reported.
+    /// The object's status or health differs from the reported one.
     Report,
-    /// It is not as it was applied.
+    /// The object was changed or deleted since it was applied.
     Drift,
-    /// It has to be read and applied again.
+    /// The object must be read and applied again.
     Stale,
 }
 
-/// All Works of the cluster.
+/// All Works of the cluster, with their queue and watches.
 #[derive(Default)]
 pub struct State {
     pub entries: HashMap<String, Entry>,
-    /// To be gone over now: by rank, then name.
+    /// The Works that are ready to be reconciled, ordered by apply rank and then by name.
     pub queue: BTreeSet<(u8, String)>,
     pub timers: BTreeSet<(Instant, String)>,
-    /// Names of the list that is being read.
+    /// The names of the Works seen so far by the list in progress.
     listing: Option<HashSet<String>>,
-    /// Works that have something to take away, and wait until the whole list was read.
+    /// The Works whose removals are deferred until the list of Works is complete.
     held: BTreeSet<String>,
-    /// Objects of the lists that are being read.
+    /// The objects seen so far by each list in progress.
     pub seen: HashMap<Served, HashSet<ObjectKey>>,
     pub watches: HashMap<Served, AbortHandle>,
     pub autoscaler_watch: Option<AbortHandle>,
@@ -147,7 +147,7 @@ pub struct State {
     pub deleted_kinds: HashSet<Served>,
 }
 
-/// What the news of an object means, taken into what is known of it.
+/// Records an observation in the cached state of an object, and returns its effect.
 pub fn meaning(entry: &mut Entry, key: &ObjectKey, observation: &Observation) -> Meaning {
     let desired = entry.desired(key);
     let (Some(placed), Some(desired)) = (entry.objects.get_mut(key), desired) else {
@@ -200,12 +200,12 @@ pub fn work_version(work: &Work) -> u64 {
 }
 
 impl State {
-    /// Whether all Works are known: something that one of them no longer names may be another's by now.
+    /// Returns whether the list of Works is complete. Until then, an object that one Work dropped may belong to an unseen Work.
     pub fn is_synced(&self) -> bool {
         self.listing.is_none()
     }
 
-    /// A Work that has something to take away comes again when all are known.
+    /// Requeues a Work with deferred removals as soon as the list of Works is complete.
     pub fn hold(&mut self, name: &str) {
         if self.is_synced() {
             self.enqueue(name);
@@ -235,11 +235,11 @@ impl State {
                     .cloned()
                     .collect();
                 for name in lost {
-                    // Its deletion would have waited for our finalizer. Without it nobody said that the objects are
-                    // to go: a control plane that lost its memory must not empty the member.
+                    // A real deletion would have waited for the agent's finalizer, so the objects were never asked to be
+                    // removed. A control plane that lost its data must not empty the member.
                     tracing::warn!(
                         work = name,
-                        "the Work is gone without having been deleted; its objects stay"
+                        "Work vanished from the control plane without a deletion; keeping its objects in the member cluster"
                     );
                     self.forget(&name);
                 }
@@ -251,8 +251,8 @@ impl State {
         }
     }
 
-    /// `listed`: it comes with a whole list, and counts even where a newer one is known: the control plane was restored from
-    /// a backup.
+    /// Caches a Work and enqueues it if needed. A Work from a list (`listed`) replaces even a newer cached one, because the
+    /// control plane may have been restored from a backup.
     fn put(&mut self, work: Work, listed: bool) {
         let name = work.name().to_owned();
         let known = self.entries.get(&name);
@@ -272,8 +272,8 @@ impl State {
                     entry.diagnoses.reset();
                     entry.diagnosis = None;
                 } else if entry.due.is_some() || entry.running || is_only_told(&entry.work, &work) {
-                    // Only its status or labels changed, most often by the pass that is under way: a retry comes in
-                    // its time, and what a pass sees to does not depend on either.
+                    // Only the status or labels changed, usually by the running reconcile. A reconcile depends on neither,
+                    // and a pending retry keeps its schedule.
                     entry.work = Arc::new(work);
                     return;
                 }
@@ -325,7 +325,7 @@ impl State {
         self.timers.insert((due, name.to_owned()));
     }
 
-    /// What is due goes into the queue.
+    /// Enqueues the Works whose timers have expired.
     pub fn fire(&mut self, now: Instant) {
         while let Some((due, _)) = self.timers.first()
             && *due <= now
@@ -338,7 +338,7 @@ impl State {
         }
     }
 
-    /// What waits for a retry is tried now: something changed that it may have waited for.
+    /// Enqueues all Works that wait for a retry, after a change that may have unblocked them.
     pub fn retry_all(&mut self) {
         for (_, name) in std::mem::take(&mut self.timers) {
             if let Some(entry) = self.entries.get_mut(&name) {
@@ -349,7 +349,7 @@ impl State {
         }
     }
 
-    /// Returns the placed objects that match a filter, each with the name of its Work.
+    /// Returns the applied objects that match a filter, each with the name of its Work.
     pub fn placed(&self, filter: impl Fn(&ObjectKey, &Placed) -> bool) -> Vec<(String, ObjectKey)> {
         let mut found = Vec::new();
         for (name, entry) in &self.entries {

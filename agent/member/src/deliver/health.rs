@@ -1,7 +1,7 @@
-//! Whether an object in the member does what it is there for.
+//! Assesses the health of an object in the member.
 //!
-//! The usual kinds have rules. Others say it themselves, by the conditions that custom resources have by convention: Ready,
-//! or else Available. What has neither has nothing to be unwell, and is well when it is there.
+//! Common built-in kinds have their own rules. Other kinds are assessed by the conventional Ready condition, or else by
+//! Available. An object with neither condition is healthy if it exists.
 
 use evenkeel_shared::work::Health;
 use serde_json::Value;
@@ -13,12 +13,12 @@ fn number(object: &Value, pointer: &str) -> i64 {
         .unwrap_or_default()
 }
 
-/// The controller has seen the newest spec.
+/// Returns whether the object's controller has observed the latest generation.
 fn is_observed(object: &Value) -> bool {
     number(object, "/status/observedGeneration") == number(object, "/metadata/generation")
 }
 
-/// A load balancer has an address.
+/// Returns whether a load balancer has an IP address or a hostname.
 fn has_address(object: &Value) -> bool {
     let entries = object
         .pointer("/status/loadBalancer/ingress")
@@ -85,7 +85,7 @@ fn rule(object: &Value) -> Option<bool> {
     )
 }
 
-/// The status of a condition.
+/// Returns the status of the condition of this type.
 fn status_of<'a>(object: &'a Value, type_: &str) -> Option<&'a str> {
     let conditions = object.pointer("/status/conditions")?.as_array()?;
     let condition = conditions
@@ -94,13 +94,13 @@ fn status_of<'a>(object: &'a Value, type_: &str) -> Option<&'a str> {
     condition["status"].as_str()
 }
 
-/// What an object of a kind without a rule says of itself.
+/// Assesses an object of a kind without a built-in rule by its conditions.
 fn told(object: &Value) -> Health {
     let said = status_of(object, "Ready").or_else(|| status_of(object, "Available"));
     let Some(said) = said else {
         return Health::Healthy;
     };
-    // What is said of an older generation says nothing of this one.
+    // A condition for an older generation does not describe the current one.
     let observed = object.pointer("/status/observedGeneration");
     match said {
         _ if observed.is_some() && !is_observed(object) => Health::Unhealthy,
@@ -110,7 +110,7 @@ fn told(object: &Value) -> Health {
     }
 }
 
-/// How the object is doing.
+/// Returns the health of an object.
 pub fn health(object: &Value) -> Health {
     match rule(object) {
         Some(false) => Health::Unhealthy,
@@ -159,11 +159,15 @@ mod tests {
                 Health::Unhealthy,
             ),
             (
-                "ready as it was before",
+                "ready at an older generation",
                 object(2, behind.clone()),
                 Health::Unhealthy,
             ),
-            ("ready as it is", object(1, behind), Health::Healthy),
+            (
+                "ready at the current generation",
+                object(1, behind),
+                Health::Healthy,
+            ),
         ] {
             assert_eq!(health(&object), expected, "{name}");
         }

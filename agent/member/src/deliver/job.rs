@@ -26,7 +26,7 @@ pub fn is_suspended(status: &Value) -> bool {
     conditions.any(|one| one["type"] == "Suspended" && one["status"] == "True")
 }
 
-/// Returns the result for a finished Job with this status.
+/// Returns the outcome for a Job with this status if the Job has finished.
 pub fn finished(status: &Value) -> Option<Fate> {
     let health = if final_condition(status)?["type"] == "Complete" {
         Health::Healthy
@@ -39,7 +39,7 @@ pub fn finished(status: &Value) -> Option<Fate> {
     })
 }
 
-/// Returns the result for a Job that is gone or being deleted and must not be created again. Returns `None` for any other
+/// Returns the outcome for a Job that is gone or being deleted and must not be created again. Returns `None` for any other
 /// object, and for a Job that is known to be unfinished.
 pub fn not_recreated(
     work: &Work,

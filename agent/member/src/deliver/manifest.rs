@@ -1,4 +1,4 @@
-//! The manifests of a Work: their names, their order, and the marks that they get on their way to the member.
+//! The manifests of a Work: object keys, apply order, and the tracking labels and annotations that the agent adds.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -24,7 +24,7 @@ pub struct ObjectKey {
 }
 
 impl ObjectKey {
-    /// The names that an object carries.
+    /// Reads the key from an object or a manifest.
     pub fn of(object: &Value) -> Result<Self, &'static str> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let key = Self {
@@ -42,14 +42,14 @@ impl ObjectKey {
         }
     }
 
-    /// Group and version; the group of core objects is empty.
+    /// Returns the API group and version. The core group is the empty string.
     pub fn group_version(&self) -> (&str, &str) {
         self.api_version
             .split_once('/')
             .unwrap_or(("", &self.api_version))
     }
 
-    /// Whether both name one object: versions are only ways to look at it.
+    /// Returns whether both keys name the same object, ignoring the API version.
     pub fn is_same(&self, other: &Self) -> bool {
         self.group_version().0 == other.group_version().0
             && self.kind == other.kind
@@ -57,7 +57,7 @@ impl ObjectKey {
             && self.name == other.name
     }
 
-    /// What must be there first goes first: namespaces, then definitions, then the rest.
+    /// Returns the apply order: 0 for Namespaces, 1 for CRDs and 2 for all other kinds.
     pub fn rank(&self) -> u8 {
         match (self.group_version().0, self.kind.as_str()) {
             ("", "Namespace") => 0,
@@ -77,7 +77,7 @@ impl std::fmt::Display for ObjectKey {
     }
 }
 
-/// What the server sets, and what a status is; nobody applies these.
+/// The metadata fields that the API server sets. They are never applied.
 const SERVERS_OWN: [&str; 8] = [
     "creationTimestamp",
     "deletionTimestamp",
@@ -98,7 +98,7 @@ fn child<'a>(object: &'a mut Value, name: &str) -> Option<&'a mut Map<String, Va
     child.as_object_mut()
 }
 
-/// The manifest as it is applied: without what is the server's, with the marks that say which Work it comes from.
+/// Returns the manifest to apply: without status and server-set fields, and with the tracking metadata of its Work.
 pub fn stamped(manifest: &Value, work: &Work) -> Value {
     let mut object = manifest.clone();
     if let Some(fields) = object.as_object_mut() {
@@ -134,14 +134,14 @@ pub fn stamped(manifest: &Value, work: &Work) -> Value {
     object
 }
 
-/// Labels that only say where an object comes from.
+/// The labels that only record where an object comes from.
 pub const MARK_LABELS: [&str; 4] = [
     MANAGED_LABEL,
     BINDING_ID_LABEL,
     CLUSTER_BINDING_ID_LABEL,
     WORK_ID_LABEL,
 ];
-/// Annotations that do.
+/// The annotations that only record where an object comes from.
 pub const MARK_ANNOTATIONS: [&str; 11] = [
     WORK_NAMESPACE_ANNOTATION,
     WORK_NAME_ANNOTATION,
@@ -156,7 +156,7 @@ pub const MARK_ANNOTATIONS: [&str; 11] = [
     MANAGED_ANNOTATIONS_ANNOTATION,
 ];
 
-/// The same without the marks: for what was there before and stays when the Work goes.
+/// Removes the tracking labels and annotations, for a pre-existing object that outlives its Work.
 pub fn unmarked(mut object: Value) -> Value {
     let marks: [(&str, &[&str]); 2] =
         [("labels", &MARK_LABELS), ("annotations", &MARK_ANNOTATIONS)];
@@ -168,7 +168,7 @@ pub fn unmarked(mut object: Value) -> Value {
     object
 }
 
-/// A digest of a manifest, to see whether it changed. Only for this process.
+/// Hashes a manifest to detect changes. The hash is valid only within this process.
 pub fn digest(object: &Value) -> u64 {
     let mut hasher = DefaultHasher::new();
     object.to_string().hash(&mut hasher);

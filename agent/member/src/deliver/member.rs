@@ -1,4 +1,4 @@
-//! Objects in the member: where they are, and what is asked about them.
+//! REST mappings and requests for single objects in the member.
 
 use evenkeel_shared::well_known::{AGENT_MANAGER, MANAGED_LABEL, RELEASED_FROM_ANNOTATION};
 use serde_json::{Map, Value, json};
@@ -10,7 +10,7 @@ use crate::{
     watcher::{Target, escape},
 };
 
-/// A kind of object, as the member serves it.
+/// The mapping from a kind to the resource under which the member serves it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Served {
     pub api_version: String,
@@ -20,7 +20,7 @@ pub struct Served {
 }
 
 impl Served {
-    /// How the member serves objects of this key. `None`: it does not.
+    /// Returns the mapping for the key's apiVersion and kind, or `None` if the member does not serve them.
     pub fn find(catalogue: &Catalogue, key: &ObjectKey) -> Option<Self> {
         let Resource {
             name, namespaced, ..
@@ -33,11 +33,11 @@ impl Served {
         })
     }
 
-    /// How to reach an object that was placed once: in its own version, or in another one if the member serves the kind in
-    /// that now. `None`: it does not serve the kind, and so there is no object.
+    /// Returns the mapping for an object that was applied earlier: in its own version, or else in any version that the member
+    /// serves. `None` means that the member does not serve the kind, so the object cannot exist.
     ///
     /// # Errors
-    /// The member did not say all that it serves of the group.
+    /// Fails if API discovery is incomplete for the group.
     pub fn locate(catalogue: &Catalogue, key: &ObjectKey) -> Result<Option<Self>, Failure> {
         if let Some(served) = Self::find(catalogue, key) {
             return Ok(Some(served));
@@ -63,7 +63,7 @@ impl Served {
         }
     }
 
-    /// The key with the namespace that the object will really have.
+    /// Returns the key with its effective namespace: empty if cluster-scoped, and `default` if a namespaced key has none.
     pub fn placed(&self, key: &ObjectKey) -> ObjectKey {
         let namespace = match (self.namespaced, key.namespace.as_str()) {
             (false, _) => "",
@@ -76,7 +76,7 @@ impl Served {
         }
     }
 
-    /// Of an object. The key's namespace is as [`Served::placed`] gives it.
+    /// Returns the API path of an object. The key must come from [`RestMapping::normalize_key`].
     pub fn path(&self, key: &ObjectKey) -> String {
         let (root, plural, name) = (self.root(), &self.plural, escape(&key.name));
         if self.namespaced {
@@ -89,7 +89,7 @@ impl Served {
         }
     }
 
-    /// All that agents placed, in all namespaces.
+    /// Returns the watch target for all managed objects of this kind, in all namespaces.
     pub fn target(&self) -> Target {
         Target {
             path: format!("{}/{}", self.root(), self.plural),
@@ -98,8 +98,8 @@ impl Served {
     }
 }
 
-/// The key with the namespace that its object has in the member, even if its version is not served: a kind has the same
-/// scope in all of them.
+/// Returns the key with its effective namespace, even if the key's version is not served, because a kind has the same scope
+/// in all versions.
 pub fn scoped(catalogue: &Catalogue, key: ObjectKey) -> ObjectKey {
     match Served::locate(catalogue, &key) {
         Ok(Some(served)) => served.placed(&key),
@@ -107,7 +107,7 @@ pub fn scoped(catalogue: &Catalogue, key: ObjectKey) -> ObjectKey {
     }
 }
 
-/// The object as it is, if it is there.
+/// Returns the live object, or `None` if it does not exist.
 pub async fn read(
     member: &Caller,
     served: &Served,
@@ -120,7 +120,7 @@ pub async fn read(
     }
 }
 
-/// Deletes exactly this object, and what it owns in the background.
+/// Deletes an object with a uid precondition and background propagation.
 pub async fn delete(
     member: &Caller,
     served: &Served,
@@ -136,8 +136,8 @@ pub async fn delete(
     member.delete(&served.path(key), &options).await
 }
 
-/// Makes a namespace that a placed object needs. A policy selects workloads, not where they live, so the member may
-/// lack it. It carries no marks: what else is put into it does not go with the Work.
+/// Creates the namespace that an applied object needs. A policy selects workloads rather than their namespace, so the member may
+/// lack it. The namespace gets no tracking metadata, so it is not deleted with the Work, and neither are other objects in it.
 pub async fn make_namespace(member: &Caller, name: &str) -> Result<(), Failure> {
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name }});
     match member
@@ -156,7 +156,7 @@ pub async fn create(member: &Caller, path: &str, manifest: &Value) -> Result<Val
     member.create(&collection, manifest).await
 }
 
-/// Replaces the managedFields of an object, if `entries` are given, and returns the object as it is then.
+/// Replaces the managedFields of an object, if `entries` are given, and returns the resulting object.
 pub async fn set_managed_fields(
     member: &Caller,
     path: &str,
@@ -171,7 +171,7 @@ pub async fn set_managed_fields(
     member.merge(path, &patch).await
 }
 
-/// Takes the marks off, so that the object is nobody's. With the uid of its `template`, a later Work may adopt it again.
+/// Orphans an object by removing its tracking metadata. If the uid of its `template` is given, a later Work may adopt it again.
 pub async fn release(
     member: &Caller,
     served: &Served,

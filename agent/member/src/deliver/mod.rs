@@ -1,17 +1,17 @@
-//! Works: what the control plane placed here, brought to the member, kept as it should be, and reported back.
+//! The Work controller: applies Works to the member, corrects drift, and reports status back to the control plane.
 //!
 //! [`engine`] watches all Works ([`entries`]) and their objects, and runs [`reconcile`] for one Work at a time. A reconcile
 //! calls [`apply`] for each manifest, [`removal`] for what the Work no longer names, and writes the status ([`status`]).
 //!
-//! | question | module |
+//! | topic | module |
 //! |---|---|
-//! | Which keys, marks and order do manifests have? | [`manifest`] |
-//! | Who owns an object, and who owns its fields? | [`ownership`], [`conflict`], [`managed_fields`] |
-//! | Which fields does the member decide? | [`retention`], [`autoscaler`] |
-//! | What if server-side apply cannot express a manifest? | [`duplicate_keys`] |
-//! | May a Job be created again? | [`job`] |
-//! | Has an object drifted? | [`projection`] |
-//! | What is reported? | [`reflect`], [`health`], [`diagnosis`], [`redact`] |
+//! | Object keys, tracking metadata and apply order | [`manifest`] |
+//! | Object and field ownership | [`ownership`], [`conflict`], [`managed_fields`] |
+//! | Fields that the member controls | [`retention`], [`autoscaler`] |
+//! | Manifests that server-side apply rejects | [`duplicate_keys`] |
+//! | Running a Job only once | [`job`] |
+//! | Drift detection | [`projection`] |
+//! | Status reporting | [`reflect`], [`health`], [`diagnosis`], [`redact`] |
 
 mod apply;
 mod autoscaler;

@@ -1,4 +1,4 @@
-//! Whose an object in the member is, and what may be done with it.
+//! Determines who owns an object in the member, and whether a Work may apply it.
 
 use evenkeel_shared::well_known::{
     CONFLICT_OVERWRITE, CONFLICT_RESOLUTION_ANNOTATION, MANAGED_LABEL, RELEASED_FROM_ANNOTATION,
@@ -6,21 +6,21 @@ use evenkeel_shared::well_known::{
 };
 use serde_json::Value;
 
-/// What an apply may do.
+/// The ownership of a live object, which determines how a manifest is applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Claim {
-    /// Nothing is there.
+    /// The object does not exist.
     Create,
-    /// The fleet placed it, or released it from the same template: changes to the manifest's fields are reverted.
+    /// The object is managed by Evenkeel, or was released from the same template. Changes to the manifest's fields are reverted.
     Ours,
-    /// It was there before, and the policy says to take it over.
+    /// The object is unmanaged, and the policy's conflictResolution is Overwrite.
     TakeOver,
-    /// A namespace that was there before: what we set is added where nobody contradicts, and it stays when the Work
-    /// goes.
+    /// The object is an unmanaged Namespace. The manifest's fields are applied without force, and the Namespace outlives the
+    /// Work.
     Share,
-    /// It is being deleted; it is applied again when it is gone.
+    /// The object is being deleted, and is recreated when the deletion completes.
     Going,
-    /// It was there before, and stays as it is.
+    /// The object is unmanaged, and is not modified.
     Refused,
 }
 
@@ -37,7 +37,7 @@ fn was_released(live: &Value, desired: &Value) -> bool {
             || *template == desired["metadata"]["annotations"][TEMPLATE_UID_ANNOTATION])
 }
 
-/// Returns the name of the Work in `namespace` that placed an object.
+/// Returns the name of the Work in `namespace` that owns an object.
 pub fn placed_by<'a>(live: &'a Value, namespace: &str) -> Option<&'a str> {
     let annotations = &live["metadata"]["annotations"];
     let is_from_here = is_managed(live) && annotations[WORK_NAMESPACE_ANNOTATION] == namespace;
@@ -46,7 +46,7 @@ pub fn placed_by<'a>(live: &'a Value, namespace: &str) -> Option<&'a str> {
         .filter(|_| is_from_here)
 }
 
-/// What may be done to bring `live` to `desired`.
+/// Determines how `desired` may be applied to the `live` object.
 pub fn claim(live: Option<&Value>, desired: &Value) -> Claim {
     let Some(live) = live else {
         return Claim::Create;
@@ -66,7 +66,7 @@ pub fn claim(live: Option<&Value>, desired: &Value) -> Claim {
     }
 }
 
-/// Whether this object was placed by this Work, so that it goes with it.
+/// Returns whether the named Work owns the object, so that the object is removed with it.
 pub fn belongs_to(live: &Value, namespace: &str, name: &str) -> bool {
     placed_by(live, namespace) == Some(name)
 }
@@ -90,24 +90,24 @@ mod tests {
         let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {}});
         let other = json!({"apiVersion": "x.io/v1", "kind": "Namespace", "metadata": {}});
         for (name, live, desired, expected) in [
-            ("not there", None, &plain, Claim::Create),
-            ("placed by us", Some(&managed), &plain, Claim::Ours),
-            ("somebody's", Some(&foreign), &plain, Claim::Refused),
-            ("somebody's, abort", Some(&foreign), &abort, Claim::Refused),
+            ("absent", None, &plain, Claim::Create),
+            ("managed", Some(&managed), &plain, Claim::Ours),
+            ("unmanaged", Some(&foreign), &plain, Claim::Refused),
+            ("unmanaged, abort", Some(&foreign), &abort, Claim::Refused),
             (
-                "somebody's, overwrite",
+                "unmanaged, overwrite",
                 Some(&foreign),
                 &overwrite,
                 Claim::TakeOver,
             ),
             ("a namespace", Some(&foreign), &namespace, Claim::Share),
             (
-                "only a namesake of one",
+                "kind Namespace in another group",
                 Some(&foreign),
                 &other,
                 Claim::Refused,
             ),
-            ("on its way out", Some(&going), &plain, Claim::Going),
+            ("terminating", Some(&going), &plain, Claim::Going),
         ] {
             assert_eq!(claim(live, desired), expected, "{name}");
         }

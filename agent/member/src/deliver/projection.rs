@@ -1,14 +1,14 @@
-//! Whether what we set is still as it was when we set it.
+//! Drift detection: hashes the fields of a live object that its manifest sets.
 //!
-//! The live object is looked at only where the manifest says something, so defaults, statuses and other owners' fields
-//! do not count. It is compared with itself right after the apply, not with the manifest: what the member's own
-//! admission made of it then is no drift, and is not fought over.
+//! Defaults, status and other managers' fields are ignored because the manifest does not name them. The hash is compared with
+//! that of the live object right after the apply, not with the manifest, so changes by the member's mutating admission do not
+//! count as drift.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use serde_json::Value;
 
-/// A digest of the live object where the manifest says something. Only for this process.
+/// Hashes the live values of the fields that the manifest sets. The hash is valid only within this process.
 pub fn projection(manifest: &Value, live: &Value) -> u64 {
     let mut hasher = DefaultHasher::new();
     visit(manifest, live, &mut hasher);
@@ -88,7 +88,7 @@ mod tests {
     }
 
     proptest! {
-        /// Setting a number that the manifest sets is always seen; beside it, never.
+        /// A change to a field of the manifest always changes the hash, and a change to another field never does.
         #[test]
         fn changes_are_seen_where_they_matter(ours in 0_i32..5, theirs in 0_i32..5, other in 0_i32..5) {
             let manifest = json!({"spec": {"a": 1}});

@@ -26,33 +26,33 @@ use crate::{
     watcher::escape,
 };
 
-/// What is known of an object that was placed.
+/// The cached state of an object that the agent applied.
 #[derive(Clone, Debug)]
 pub struct Placed {
     pub served: Served,
-    /// Of the manifest as applied.
+    /// The hash of the applied manifest.
     pub desired: u64,
-    /// Of the live object; `None`: it drifted, or is gone.
+    /// The hash of the manifest's fields in the live object. `None` means that the object has drifted or was deleted.
     pub projection: Option<u64>,
-    /// The version of the live object that this is known from.
+    /// The resourceVersion of the live object that this state was read from.
     pub version: u64,
     pub status: Option<Value>,
     pub health: Health,
-    /// It was there before and carries no marks, so that the watch for those does not see it.
+    /// Whether the object is a pre-existing Namespace. It lacks the managed label, so the watch does not see it.
     pub shared: bool,
-    /// A HorizontalPodAutoscaler set its replicas last.
+    /// Whether a HorizontalPodAutoscaler was the last to set the replicas.
     pub autoscaled: bool,
-    /// The watch delivered its deletion, so `status` is its final status.
+    /// Whether the watch delivered the object's deletion, so that `status` is its final status.
     pub deletion_observed: bool,
 }
 
 impl Placed {
-    /// From a live object.
+    /// Builds the cached state from a live object.
     pub fn seen(served: Served, desired: &Value, live: &Value) -> Self {
         let (status, health) = match reflect(live) {
             Ok(status) => (status, health(live)),
             Err(error) => {
-                tracing::debug!(%error, "status not reported");
+                tracing::debug!(%error, "failed to extract object status");
                 (None, Health::Unknown)
             }
         };
@@ -70,33 +70,33 @@ impl Placed {
     }
 }
 
-/// An object's version, to tell older news from newer.
+/// Returns an object's resourceVersion as a number, for ordering events.
 pub fn version(object: &Value) -> u64 {
     let text = object["metadata"]["resourceVersion"].as_str();
     text.and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
-/// Everything that is placed by one Work.
+/// The applied objects of one Work.
 pub type Objects = HashMap<ObjectKey, Placed>;
 
-/// What a pass over a Work came to.
+/// The result of one reconcile of a Work.
 #[derive(Debug)]
 pub struct Pass {
-    /// What is placed now.
+    /// The objects that are applied after the reconcile.
     pub objects: Objects,
-    /// The Work as it is after the status was written, when it was.
+    /// The updated Work, if its status was written.
     pub work: Option<Work>,
-    /// It has to be done again, and why.
+    /// The error for which the Work must be requeued.
     pub unfinished: Option<String>,
-    /// A kind was not found in the catalogue.
+    /// Whether a kind was missing from API discovery, which should therefore be refreshed.
     pub catalogue_missed: bool,
-    /// A namespace or a definition was made: others may go on now.
+    /// Whether a Namespace or a CRD was applied for the first time, which may unblock other Works.
     pub opened: bool,
-    /// The Work is gone for good.
+    /// Whether the Work's deletion is complete.
     pub retired: bool,
-    /// Something is to be taken away, and waits until all Works are known.
+    /// Whether a removal is deferred until the list of Works is complete.
     pub held: bool,
-    /// Pods of a workload may not be running, so a diagnosis is due.
+    /// Whether the pods of a workload may not be running.
     pub suspect: bool,
     /// The kinds and uids of the objects that were deleted.
     pub deleted: Vec<(Served, String)>,
@@ -121,22 +121,22 @@ impl Pass {
         self.unfinished = Some(why.into());
     }
 
-    /// Something could not be taken away, maybe because the member serves it elsewhere than it did.
+    /// Records a failed removal. A 404 or incomplete discovery suggests that the kind has moved to another version.
     pub(super) fn kept(&mut self, failure: &Failure, why: String) {
         self.catalogue_missed |= failure.is_not_found() || matches!(failure, Failure::Unread(_));
         self.fail(why);
     }
 }
 
-/// Both sides, and the member's catalogue.
+/// The clients and the API discovery data that one reconcile uses.
 #[derive(Clone)]
 pub struct Reconciler {
     pub control: Caller,
     pub member: Caller,
     pub catalogue: Arc<Catalogue>,
-    /// Whether all Works are known. Nothing is taken away before.
+    /// Whether the list of Works is complete. No object is removed until it is.
     pub may_remove: bool,
-    /// Whether to ask the member why pods do not run.
+    /// Whether to query the member for the reason why pods are not running.
     pub diagnose: bool,
 }
 
@@ -148,7 +148,7 @@ fn work_path(namespace: &str, name: &str) -> String {
 }
 
 impl Reconciler {
-    /// Goes over the Work once. `known` is what earlier passes placed.
+    /// Reconciles the Work once. `cached` holds the objects that earlier reconciles applied.
     pub async fn run(&self, work: Arc<Work>, known: Objects) -> Pass {
         if work.metadata.deletion_timestamp.is_some() {
             return self.retire(&work, known).await;
@@ -164,7 +164,7 @@ impl Reconciler {
             return pass;
         }
         if work.spec.workload.manifests.is_empty() {
-            // An empty list says nothing of what it once named: only the end of the Work takes that away.
+            // An empty manifest list removes nothing. The objects stay until the Work is deleted.
             let mut pass = Pass::new(known);
             let status = status::empty(&work, clock::now());
             self.write_status(&work, &status, &mut pass).await;
@@ -175,7 +175,7 @@ impl Reconciler {
             Ok(Some(newer)) => Arc::new(newer),
             Ok(None) => work,
             Err(failure) => {
-                pass.fail(format!("the finalizer cannot be set: {failure}"));
+                pass.fail(format!("failed to add finalizer to Work: {failure}"));
                 return pass;
             }
         };
@@ -194,7 +194,7 @@ impl Reconciler {
         pass
     }
 
-    /// Finds the first workload whose pods do not run for a cause that the member names.
+    /// Finds the first workload for which the member reports why its pods are not running.
     async fn check_pods(&self, pass: &mut Pass) -> Pods {
         let suspects = pass.objects.iter();
         let mut suspects: Vec<_> = suspects
@@ -227,7 +227,7 @@ impl Reconciler {
         self.control.find(&work_path(namespace, name)).await
     }
 
-    /// The Work with our finalizer, when it had none: nothing is placed that could not be taken away again.
+    /// Adds the agent's finalizer if it is missing, and returns the updated Work. It precedes any apply, to ensure cleanup.
     async fn with_finalizer(&self, work: &Work) -> Result<Option<Work>, Failure> {
         let mut finalizers = work.metadata.finalizers.clone().unwrap_or_default();
         if finalizers.iter().any(|name| name == EXECUTION_FINALIZER) {
@@ -250,7 +250,7 @@ impl Reconciler {
         self.control.merge(&path, &patch).await
     }
 
-    /// Applies every manifest, what must be there first first.
+    /// Applies all manifests, Namespaces and CRDs first.
     async fn place(&self, work: &Work, pass: &mut Pass) -> Vec<status::Result> {
         let manifests = &work.spec.workload.manifests;
         let mut results: Vec<_> = manifests
@@ -281,7 +281,7 @@ impl Reconciler {
             let Some(served) = Served::find(&self.catalogue, &key) else {
                 pass.catalogue_missed = true;
                 results[index].fate = Fate::Failed(format!(
-                    "the member does not serve {} {}",
+                    "the member cluster does not serve {} {}",
                     key.api_version, key.kind
                 ));
                 continue;
@@ -320,7 +320,7 @@ impl Reconciler {
                 status: placed.status.clone(),
                 health: placed.health.clone(),
             },
-            None => Fate::Unasked("not known".to_owned()),
+            None => Fate::Unasked("the object's state is unknown".to_owned()),
         }
     }
 
@@ -332,7 +332,7 @@ impl Reconciler {
         match self.control.merge::<_, Work>(&path, &patch).await {
             Ok(newer) => pass.work = Some(newer),
             Err(failure) if failure.is_not_found() => {}
-            Err(failure) => pass.fail(format!("the status is not written: {failure}")),
+            Err(failure) => pass.fail(format!("failed to update Work status: {failure}")),
         }
     }
 }

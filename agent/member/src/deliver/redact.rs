@@ -1,11 +1,11 @@
-//! What is passed on of a member's refusal. It goes into the log, events and the conditions of Works and bindings, which are read
-//! by people who may not read Secrets.
+//! Redacts the member's errors about Secrets. Errors appear in logs, events and the conditions of Works and bindings, whose
+//! readers may not be allowed to read Secrets.
 
 use super::manifest::ObjectKey;
 use crate::client::Failure;
 
-/// The refusal of a Secret without its words: the member's server and its webhooks may quote what they were sent. Its code, its
-/// reason and the fields that it names stay.
+/// Replaces the message of an error about a Secret, because the API server and its webhooks may quote the request. The status
+/// code, the reason and the field paths are kept.
 pub fn discreet(key: &ObjectKey, failure: Failure) -> Failure {
     match failure {
         Failure::Refused(mut status) if key.api_version == "v1" && key.kind == "Secret" => {
@@ -13,12 +13,12 @@ pub fn discreet(key: &ObjectKey, failure: Failure) -> Failure {
             let fields = causes.map(|cause| cause.field.as_str());
             let fields: Vec<_> = fields.filter(|field| !field.is_empty()).collect();
             let what = match fields.as_slice() {
-                [] => "it".to_owned(),
+                [] => "the object".to_owned(),
                 fields => fields.join(", "),
             };
             status.message = format!(
-                "the member refuses {what}, in words that may quote the Secret: \
-                 `kubectl apply --dry-run=server` there shows them"
+                "the member cluster rejected {what}; its message is redacted because it may quote the Secret: \
+                 run `kubectl apply --dry-run=server` against the member to see it"
             );
             Failure::Refused(status)
         }

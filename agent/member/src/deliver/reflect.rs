@@ -1,20 +1,20 @@
-//! What of an object's status is reported. The usual kinds are cut to what their aggregation uses: the reference's choice
-//! field by field, and beyond it what a rollout is judged by. Of others the whole status goes.
+//! Extracts the part of an object's status that is reported in its Work. Common built-in kinds report the same fields as in
+//! Karmada, plus those that `kubectl rollout status` needs. All other kinds report their whole status.
 
 use evenkeel_shared::well_known::TEMPLATE_GENERATION_ANNOTATION;
 use serde_json::{Map, Value, json};
 
-/// What is kept of a kind's status.
+/// The status fields that are reported for one kind.
 struct Shape {
     api_version: &'static str,
     kind: &'static str,
-    /// Kept when they say something.
+    /// The fields that are reported unless they are empty or zero.
     fields: &'static [&'static str],
-    /// Numbers that are always there.
+    /// The counters that are always reported, as 0 if absent.
     numbers: &'static [&'static str],
-    /// The object's generation and its template's go along.
+    /// Whether the generations of the object and of its resource template are reported too.
     generations: bool,
-    /// Conditions that are kept, with status and reason alone: their times and messages change with every pod.
+    /// The reported condition types. Only status and reason are kept, because times and messages change with every pod.
     conditions: &'static [&'static str],
 }
 
@@ -137,7 +137,7 @@ const SHAPES: [Shape; 10] = [
     },
 ];
 
-/// Why a status cannot be reported.
+/// The reason why a status cannot be reported.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReflectError {
     #[error("the status is not an object")]
@@ -156,7 +156,7 @@ fn says_something(value: &Value) -> bool {
     }
 }
 
-/// What is reported of this object. `None`: nothing.
+/// Returns the status to report for an object, or `None` if there is none.
 pub fn reflect(object: &Value) -> Result<Option<Value>, ReflectError> {
     let status = match &object["status"] {
         Value::Null => return Ok(None),
@@ -203,7 +203,7 @@ pub fn reflect(object: &Value) -> Result<Option<Value>, ReflectError> {
         if says_something(&metadata["generation"]) {
             kept.insert("generation".to_owned(), metadata["generation"].clone());
         }
-        // The reference reports nothing at all without it; then only the comparison with the template is lost.
+        // Karmada reports no status without this annotation. Here only the comparison with the template is lost.
         if let Some(text) = metadata["annotations"][TEMPLATE_GENERATION_ANNOTATION].as_str() {
             let generation: i64 = text
                 .parse()

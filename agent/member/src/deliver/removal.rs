@@ -51,26 +51,26 @@ impl Occasion<'_> {
 enum Instances {
     /// There are none, or the object is not a CRD.
     None,
-    /// Works of this cluster place all of them.
+    /// All of them belong to Works of this cluster.
     Placed,
-    /// The member has its own, or does not say whether it has.
+    /// Some are unmanaged, or they cannot be listed.
     Foreign,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Removal {
-    /// The object is not touched.
+    /// The object is not modified.
     Skip,
-    /// The object stays and loses the fleet's labels and annotations.
+    /// The object stays and loses its tracking labels and annotations.
     Release,
-    /// The object stays until the fleet's custom resources are gone.
+    /// The object stays until the managed custom resources are deleted.
     Wait,
     Delete,
 }
 
 /// Decides whether an object is deleted in the member. These reasons speak against it, in this order:
 ///
-/// 1. The Work did not place the object.
+/// 1. The Work does not own the object.
 /// 2. The Work is older than the object, as after a restore of the control plane ([`tombstone`]).
 /// 3. The object is already being deleted.
 /// 4. The Work has `preserveResourcesOnDeletion`. The control plane sets it as the policy asks, on every Namespace, and on
@@ -118,13 +118,13 @@ fn holds_data(key: &ObjectKey) -> bool {
 }
 
 impl Reconciler {
-    /// Removes what earlier generations of the Work placed and this one does not name.
+    /// Removes the objects that earlier generations of the Work applied and the current one does not name.
     pub(super) async fn prune(&self, work: &Work, results: &[status::Result], pass: &mut Pass) {
         let wanted: BTreeSet<&ObjectKey> = results
             .iter()
             .filter_map(|result| result.key.as_ref())
             .collect();
-        // What is named in another version now is the same object.
+        // A manifest in another API version still names the same object.
         let is_named = |key: &ObjectKey| wanted.iter().any(|wanted| wanted.is_same(key));
         pass.objects
             .retain(|key, _| wanted.contains(key) || !is_named(key));
@@ -160,7 +160,7 @@ impl Reconciler {
             .remove_all(Occasion::WorkDeleted(work), keys, &mut pass)
             .await;
         if released.iter().any(is_crd) && !work.spec.preserve_resources_on_deletion {
-            let message = "the member has custom resources of this kind";
+            let message = "the member cluster still has custom resources of this kind";
             let status = status::released(work, message, clock::now());
             self.write_status(work, &status, &mut pass).await;
         }
@@ -172,7 +172,7 @@ impl Reconciler {
         match self.set_finalizers(latest, &finalizers).await {
             Ok(_) => pass.retired = true,
             Err(failure) if failure.is_not_found() => pass.retired = true,
-            Err(failure) => pass.fail(format!("the finalizer is not removed: {failure}")),
+            Err(failure) => pass.fail(format!("failed to remove finalizer from Work: {failure}")),
         }
         pass
     }
@@ -214,7 +214,7 @@ impl Reconciler {
             match self.remove(occasion, &key, pass).await {
                 Ok(Removal::Wait) => {
                     pass.fail(format!(
-                        "{key} stays until its custom resources are removed"
+                        "waiting for the custom resources of {key} to be deleted"
                     ));
                 }
                 Ok(removal) => {
@@ -265,7 +265,7 @@ impl Reconciler {
         Ok(removal)
     }
 
-    /// Finds out whose custom resources a CRD has. Once its removal `is_overdue`, those of live Works count as the member's.
+    /// Determines who owns a CRD's custom resources. Once the removal `is_overdue`, those of live Works count as unmanaged.
     async fn instances(&self, crd: &Value, is_overdue: bool) -> Result<Instances, Failure> {
         let spec = &crd["spec"];
         let versions = spec["versions"].as_array().into_iter().flatten();

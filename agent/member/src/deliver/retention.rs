@@ -1,5 +1,5 @@
-//! The fields that the member decides although the manifest names them: the replicas of an autoscaled workload, and the
-//! generated selector of a Job. An apply leaves them as they are, and a change of them is not drift.
+//! Retains the fields that the member controls although the manifest names them: the replicas of an autoscaled workload, and the
+//! generated selector of a Job. An apply preserves them, and a change to them is not drift.
 
 use std::borrow::Cow;
 
@@ -9,10 +9,10 @@ use evenkeel_shared::{
 };
 use serde_json::Value;
 
-/// Who a HorizontalPodAutoscaler's controller is in managedFields.
+/// The field manager of the HorizontalPodAutoscaler controller.
 const AUTOSCALER: &str = "kube-controller-manager";
 
-/// Who else holds the number of replicas.
+/// Returns the managedFields entries of other managers that own `spec.replicas`.
 fn holders(live: &Value) -> impl Iterator<Item = &Value> {
     let entries = live.pointer("/metadata/managedFields");
     let entries = entries.and_then(Value::as_array).into_iter().flatten();
@@ -72,7 +72,7 @@ fn remove_replicas(manifest: &mut Value) {
     }
 }
 
-/// The manifest without what the member decides: what of the live object is looked at for drift.
+/// Returns the manifest without the fields that the member controls. Drift detection uses the remaining fields.
 pub fn watched<'a>(manifest: &'a Value, live: &Value) -> Cow<'a, Value> {
     if manifest.pointer("/spec/replicas").is_none() || !is_scaled_there(manifest, live) {
         return Cow::Borrowed(manifest);
@@ -82,7 +82,7 @@ pub fn watched<'a>(manifest: &'a Value, live: &Value) -> Cow<'a, Value> {
     Cow::Owned(manifest)
 }
 
-/// Lets an apply leave as it is what the member decides.
+/// Adjusts a manifest so that applying it preserves a replica count that the member controls.
 pub fn retain(manifest: &mut Value, live: &Value) {
     let Some(replicas) = live.pointer("/spec/replicas") else {
         return;
@@ -91,10 +91,10 @@ pub fn retain(manifest: &mut Value, live: &Value) {
         return;
     }
     if holders(live).next().is_some() {
-        // Not named at all, it cannot be set back to what it was a moment ago.
+        // Omitting the field means that the apply cannot reset it to a stale value.
         remove_replicas(manifest);
     } else {
-        // Nobody else holds it yet: not named, it would be gone.
+        // No other manager owns the field yet, so omitting it would remove it.
         manifest["spec"]["replicas"] = replicas.clone();
     }
 }
@@ -114,21 +114,21 @@ mod tests {
         let by_agent = json!({"manager": AGENT_MANAGER, "operation": "Apply", "fieldsV1": {"f:spec": {"f:replicas": {}}}});
         for (name, label, holders, applied, watches) in [
             (
-                "nobody else",
+                "no other manager",
                 "false",
                 vec![by_agent.clone()],
                 json!(2),
                 true,
             ),
             (
-                "asked for, nobody else yet",
+                "retain label, no other manager yet",
                 "true",
                 vec![by_agent.clone()],
                 json!(7),
                 false,
             ),
             (
-                "asked for, and scaled",
+                "retain label, scaled",
                 "true",
                 vec![holder("keda", "scale")],
                 json!(null),

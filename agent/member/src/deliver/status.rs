@@ -1,4 +1,4 @@
-//! What a Work's status says after its manifests were brought to the member.
+//! Computes a Work's conditions and manifest statuses from the results of a reconcile.
 
 use std::collections::BTreeMap;
 
@@ -16,43 +16,43 @@ use serde_json::{Map, Value, json};
 
 use super::{diagnosis::Cause, job, manifest::ObjectKey};
 
-/// Longest message of a condition, in bytes.
+/// The maximum length of a condition message, in bytes.
 const LONGEST_MESSAGE: usize = 4096;
 
-/// What became of one manifest.
+/// The outcome of applying one manifest.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Fate {
-    /// It is in the member, and does so.
+    /// The manifest is applied, and the object has this status and health.
     Placed {
         status: Option<Value>,
         health: Health,
     },
-    /// It is not, and why.
+    /// The manifest was not applied, for this reason.
     Failed(String),
     /// The manifest was not applied, and `status` describes the object of an earlier manifest.
     Rejected { why: String, status: Option<Value> },
-    /// The member could not be asked: nothing new is known.
+    /// An API server was unavailable, so the object's current state is unknown.
     Unasked(String),
 }
 
-/// One manifest: its place in the Work and what became of it.
+/// One manifest's position in its Work, and its outcome.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Result {
     pub ordinal: usize,
-    /// `None`: it names nothing.
+    /// The object's key, or `None` if the manifest lacks an apiVersion, a kind or a name.
     pub key: Option<ObjectKey>,
     pub plural: String,
     pub fate: Fate,
 }
 
-/// What a reconcile learned about pods that do not run.
+/// The result of diagnosing pods that are not running.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Pods {
-    /// All pods run, or the member names no cause.
+    /// All pods are running, or the member reports no cause.
     NoCause,
-    /// The member was not asked, so the last cause stands.
+    /// No diagnosis ran, so the last cause remains valid.
     NotAsked,
-    /// The pods of this object do not run.
+    /// The pods of this object are not running.
     Stalled(ObjectKey, Cause),
 }
 
@@ -74,7 +74,7 @@ fn observed(
     }
 }
 
-/// The status of a Work that is held. `unchanged`: its manifests are those that were applied, so their result still holds.
+/// Returns the status of a suspended Work. If its manifests are `unchanged` since the last apply, that result remains valid.
 pub fn suspended(work: &Work, unchanged: bool, now: Timestamp) -> WorkStatus {
     let mut status = work.status.clone().unwrap_or_default();
     if unchanged {
@@ -90,10 +90,10 @@ pub fn suspended(work: &Work, unchanged: bool, now: Timestamp) -> WorkStatus {
     status
 }
 
-/// The status of a Work without manifests: what it placed before is still there, and still its own.
+/// Returns the status of a Work without manifests. Its earlier objects stay in the member and still belong to it.
 pub fn empty(work: &Work, now: Timestamp) -> WorkStatus {
     let mut status = work.status.clone().unwrap_or_default();
-    let message = "the Work has no manifests: what it placed stays until the Work is deleted";
+    let message = "the Work has no manifests; objects that it applied earlier are kept until the Work is deleted";
     let applied = observed(
         work,
         (APPLIED, "False", REASON_APPLIED_FAILED),
@@ -104,7 +104,7 @@ pub fn empty(work: &Work, now: Timestamp) -> WorkStatus {
     status
 }
 
-/// The last status of a Work that left objects in the member. The control plane turns it into an event.
+/// Returns the final status of a Work that left objects in the member. The control plane records it as an event.
 pub fn released(work: &Work, message: &str, now: Timestamp) -> WorkStatus {
     let mut status = work.status.clone().unwrap_or_default();
     let released = observed(work, (RELEASED, "True", "DataProtected"), message, now);
@@ -112,8 +112,8 @@ pub fn released(work: &Work, message: &str, now: Timestamp) -> WorkStatus {
     status
 }
 
-/// The status of a Work after its manifests were applied. While the member cannot be asked, the last result stands, but only
-/// for the generation that it was reported for.
+/// Returns the status of a Work after its manifests were applied. While the member is unavailable, the last result is kept, but
+/// only for the generation that it was reported for.
 pub fn delivered(work: &Work, results: &[Result], pods: &Pods, now: Timestamp) -> WorkStatus {
     let mut status = work.status.clone().unwrap_or_default();
     let dispatching = (DISPATCHING, "True", REASON_DISPATCHING);
@@ -245,7 +245,7 @@ fn identifier(result: &Result, key: &ObjectKey) -> ResourceIdentifier {
     }
 }
 
-/// The object that an identifier names.
+/// Returns the key of the object that an identifier names.
 pub fn key_of(identifier: &ResourceIdentifier) -> ObjectKey {
     ObjectKey {
         api_version: if identifier.group.is_empty() {
@@ -259,8 +259,8 @@ pub fn key_of(identifier: &ResourceIdentifier) -> ObjectKey {
     }
 }
 
-/// The merge patch that makes a Work's status say this, or nothing to write. It names the version that it was made
-/// from, because conditions are a list and others may have theirs in it.
+/// Returns the merge patch that sets a Work's status, or `None` if nothing changes. The patch is conditional on the
+/// resourceVersion, because it replaces the whole list of conditions, which other controllers also write.
 pub fn patch(work: &Work, wanted: &WorkStatus) -> Option<Value> {
     let nothing = WorkStatus::default();
     let current = work.status.as_ref().unwrap_or(&nothing);
@@ -344,14 +344,14 @@ mod tests {
     fn a_failure_names_the_object_and_the_count() {
         let results = [
             result("a", placed()),
-            result("b", Fate::Failed("no room".into())),
+            result("b", Fate::Failed("quota exceeded".into())),
         ];
         let status = delivered(&Work::default(), &results, at(5));
         assert_eq!(
             applied_of(&status),
             (
                 "False".into(),
-                "Failed to apply all manifests (1/2): Deployment n/b: no room".into()
+                "Failed to apply all manifests (1/2): Deployment n/b: quota exceeded".into()
             )
         );
         assert_eq!(status.manifest_statuses.len(), 1);

@@ -1,4 +1,4 @@
-//! Passes over one Work, against servers in memory. Numbers are those of issues of the reference, where users met with it.
+//! Tests the reconcile of one Work against in-memory API servers.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ struct Fleet {
     control: Fake,
     member: Fake,
     known: Objects,
-    /// Whether the agent knows all Works.
+    /// Whether the list of Works is complete.
     synced: bool,
     catalogue: Arc<Catalogue>,
 }
@@ -119,7 +119,7 @@ async fn a_second_pass_writes_nothing_and_a_restart_writes_nothing_new() {
     assert_eq!(fleet.control.writes(), Vec::<String>::new());
 }
 
-/// 4999: a policy said Overwrite, and nothing was taken over.
+/// Karmada issue 4999: a policy with conflictResolution Overwrite must adopt an existing object.
 #[tokio::test]
 async fn what_somebody_else_made_is_left_alone_unless_told_otherwise() {
     let mut fleet = Fleet::new(&[map("a", "1")]);
@@ -167,7 +167,7 @@ async fn a_field_that_others_apply_is_named_and_one_that_they_changed_is_set_rig
     let (status, message) = fleet.applied();
     assert_eq!(status, "False");
     assert!(
-        message.contains("others hold .data.k (conflict with \"argocd\")"),
+        message.contains("another field manager owns .data.k (conflict with \"argocd\")"),
         "{message}"
     );
     fleet.edit(|work| {
@@ -178,7 +178,7 @@ async fn a_field_that_others_apply_is_named_and_one_that_they_changed_is_set_rig
     assert_eq!(fleet.member.get(MAP).unwrap()["data"]["k"], "3");
 }
 
-/// A control plane without its memory, or one that was set back, must not empty the member.
+/// A control plane that lost its data or was restored from a backup must not empty the member.
 #[tokio::test]
 async fn an_empty_or_an_older_list_takes_nothing_away() {
     let mut fleet = Fleet::new(&[map("a", "1")]);
@@ -193,7 +193,7 @@ async fn an_empty_or_an_older_list_takes_nothing_away() {
         fleet.applied()
     );
 
-    // The second manifest came later than the backup.
+    // The second manifest is added after the backup.
     fleet
         .edit(|work| work["spec"]["workload"]["manifests"] = json!([map("a", "1"), map("b", "1")]));
     fleet.pass().await;
@@ -203,7 +203,7 @@ async fn an_empty_or_an_older_list_takes_nothing_away() {
     assert!(fleet.member.get(OTHER).is_some());
 }
 
-/// A deletion from before the object was placed came back with a backup, and took the object along.
+/// A deletion that a backup brings back must not remove an object that was applied after that deletion.
 #[tokio::test]
 async fn the_end_of_a_work_before_it_takes_nothing_away() {
     let mut fleet = Fleet::new(&[map("a", "1")]);
@@ -211,7 +211,7 @@ async fn the_end_of_a_work_before_it_takes_nothing_away() {
     fleet.pass().await;
     let mut ended = fleet.control.get(WORK).unwrap();
     ended["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
-    // It went, and was made anew.
+    // The Work is deleted and recreated.
     fleet.edit(|work| work["metadata"]["uid"] = json!("second"));
     fleet.known.clear();
     fleet.pass().await;
@@ -221,7 +221,7 @@ async fn the_end_of_a_work_before_it_takes_nothing_away() {
     assert!(fleet.member.get(MAP).is_some());
 }
 
-/// 6433: a restart took copies away, because it did not know everything yet.
+/// Karmada issue 6433: a restart must not remove objects before the list of Works is complete.
 #[tokio::test]
 async fn nothing_is_taken_away_before_all_works_are_known() {
     let mut fleet = Fleet::new(&[map("a", "1"), map("b", "1")]);
@@ -244,7 +244,7 @@ async fn nothing_is_taken_away_before_all_works_are_known() {
     );
 }
 
-/// 6362, 6811: a namespace that was there before kept everything out.
+/// Karmada issues 6362 and 6811: a pre-existing namespace must not block the objects in it.
 #[tokio::test]
 async fn a_namespace_that_was_there_outlives_its_work() {
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "n", "labels": {"karmada.io/managed": "true"}}});
@@ -253,7 +253,7 @@ async fn a_namespace_that_was_there_outlives_its_work() {
         .member
         .put(NAMESPACE, json!({"metadata": {"name": "n"}}));
     fleet.pass().await;
-    // Before what goes into it.
+    // The namespace is applied before its contents.
     assert_eq!(
         fleet.member.writes(),
         [format!("PATCH {NAMESPACE}"), format!("PATCH {MAP}")]
@@ -357,7 +357,7 @@ fn widget(version: &str) -> Value {
     json!({"apiVersion": format!("x.io/{version}"), "kind": "Widget", "metadata": {"name": "a", "namespace": "n"}})
 }
 
-/// A member that serves widgets in these versions.
+/// Returns the discovery data of a member that serves widgets in these versions.
 fn widgets(versions: &[&str]) -> Catalogue {
     let served: Vec<_> = versions
         .iter()
@@ -366,8 +366,8 @@ fn widgets(versions: &[&str]) -> Catalogue {
     Catalogue::with(&served)
 }
 
-/// Regression: while a group could not be read, as with an aggregated API that is away, its kinds counted as gone, and the
-/// Work went without its object.
+/// While discovery fails for a group, as with an unavailable aggregated API, its kinds must not count as removed. Otherwise the
+/// Work would be finalized and leave its object behind.
 #[tokio::test]
 async fn an_object_of_a_group_that_is_not_read_is_waited_for() {
     let mut fleet = Fleet::new(&[widget("v1")]);
@@ -384,7 +384,7 @@ async fn an_object_of_a_group_that_is_not_read_is_waited_for() {
     assert_eq!(fleet.member.get(WIDGET), None);
 }
 
-/// Regression: the definition dropped the version in which the object was placed, and the object stayed for ever.
+/// An object must still be deleted after its CRD has dropped the version in which it was applied.
 #[tokio::test]
 async fn an_object_is_found_in_the_version_that_is_served_now() {
     let mut fleet = Fleet::new(&[widget("v1")]);
@@ -394,7 +394,7 @@ async fn an_object_is_found_in_the_version_that_is_served_now() {
     let placed = fleet.member.get(WIDGET).unwrap();
     fleet.member.put(NEWER, placed);
     fleet.member.withdraw("/apis/x.io/v1/");
-    // The agent has not heard of it yet.
+    // Discovery has not been refreshed yet.
     let pass = fleet.pass().await;
     assert!(!pass.retired && pass.catalogue_missed);
     fleet.catalogue = Arc::new(widgets(&["x.io/v2"]));
@@ -402,7 +402,7 @@ async fn an_object_is_found_in_the_version_that_is_served_now() {
     assert_eq!(fleet.member.get(NEWER), None);
 }
 
-/// Regression: a template that went over to a newer version had its object deleted in the member, and made anew.
+/// A template that moves to a newer API version must not delete and recreate its object in the member.
 #[tokio::test]
 async fn another_version_of_a_manifest_is_the_same_object() {
     let mut fleet = Fleet::new(&[widget("v1")]);
@@ -414,7 +414,7 @@ async fn another_version_of_a_manifest_is_the_same_object() {
     assert_eq!(fleet.member.writes(), [format!("PATCH {NEWER}")]);
 }
 
-/// Regression: the manifest's namespace was not the object's, so that the object counted as named no more.
+/// An object whose effective namespace differs from its manifest's must not be pruned when the manifest's version is not served.
 #[tokio::test(start_paused = true)]
 async fn a_version_that_is_not_served_does_not_delete_the_object() {
     for (namespaced, namespace, path) in [

@@ -1,16 +1,15 @@
-//! When an object may be taken away: only on the word of a Work that is newer than the object.
+//! Guards against stale deletions: only a Work that is at least as new as an object may remove it.
 //!
-//! Every object is marked with the Work that placed it and the revision at which it did. A control plane that was restored
-//! from a backup may know of a deletion, or of a list of manifests, from before the object was placed; on that word nothing
-//! goes.
+//! Every object is annotated with its Work's uid and resourceVersion at the first apply. A control plane that was restored
+//! from a backup may hold a deletion or a manifest list from before that apply, and such a Work removes nothing.
 
 use evenkeel_shared::{well_known::PLACED_BY_ANNOTATION, work::Work};
 use serde_json::{Value, json};
 
 use super::entries::work_version;
 
-/// Marks a manifest on its way to the member. An object that this Work placed before keeps its mark, so that an apply that
-/// changes nothing else changes nothing.
+/// Adds the annotation to a manifest. An object that this Work applied before keeps its value, so that an otherwise unchanged
+/// apply stays a no-op.
 pub fn mark(manifest: &mut Value, work: &Work, live: Option<&Value>) {
     let uid = work.metadata.uid.as_deref().unwrap_or_default();
     let standing = live.and_then(read).filter(|(by, _)| *by == uid);
@@ -24,7 +23,7 @@ fn read(live: &Value) -> Option<(&str, u64)> {
     Some((uid, revision.parse().ok()?))
 }
 
-/// Whether a Work knows of the object as it was placed. One without a mark is an older agent's.
+/// Returns whether a Work is at least as new as the object's annotation. Objects of older agents have none, and always pass.
 pub fn is_newer(work: &Work, live: &Value) -> bool {
     read(live).is_none_or(|(_, placed)| work_version(work) >= placed)
 }
@@ -45,10 +44,10 @@ mod tests {
         let mut placed = json!({"metadata": {"annotations": {}}});
         mark(&mut placed, &work("two", 400), None);
         for (name, word, expected) in [
-            ("its own end", work("two", 500), true),
-            ("the end of one before it", work("one", 290), false),
-            ("a list of manifests from before", work("two", 300), false),
-            ("one that came after it", work("three", 600), true),
+            ("deletion of the same Work", work("two", 500), true),
+            ("deletion of an earlier Work", work("one", 290), false),
+            ("an older manifest list", work("two", 300), false),
+            ("a later Work", work("three", 600), true),
         ] {
             assert_eq!(is_newer(&word, &placed), expected, "{name}");
         }

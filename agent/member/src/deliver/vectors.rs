@@ -1,4 +1,4 @@
-//! The recorded answers of the reference for what is reported and what is well.
+//! Compares status reflection, health and retention with vectors recorded from Karmada's resource interpreter.
 
 use std::io::Read;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{health::health, reflect::reflect, retention::retain};
 
-/// Whether the reference fails where we report: it wants the template's generation of every workload that has one.
+/// Returns whether Karmada fails on this case only because the template generation annotation is missing, which Evenkeel allows.
 fn lacks_generation(case: &Value) -> bool {
     let object = &case["input"]["object"];
     let error = case["expect"]["error"].as_str();
@@ -29,7 +29,7 @@ fn cases(op: &str) -> Vec<Value> {
         .collect()
 }
 
-/// What is reported beyond the reference, for `kubectl rollout status` and `kubectl wait`: by kind.
+/// The fields, by kind, that Evenkeel reports in addition to Karmada's, for `kubectl rollout status` and `kubectl wait`.
 const BEYOND: [(&str, &[&str]); 2] = [
     ("Deployment", &["conditions"]),
     (
@@ -46,7 +46,7 @@ fn without_what_is_beyond(kind: &Value, mut status: Value) -> Value {
     status
 }
 
-/// Null, absent and empty may stand for each other.
+/// Normalizes a value so that null, absent and empty fields compare as equal.
 fn semantic(value: &Value) -> Value {
     let empty = |value: &Value| value.is_null() || *value == json!({}) || *value == json!([]);
     match value {
@@ -97,7 +97,7 @@ fn what_is_well() {
     assert!(!cases.is_empty());
     for case in cases {
         let found = health(&case["input"]["object"]);
-        // A kind without a rule is an error there, and well in the end.
+        // Karmada's interpreter returns an error for a kind without a rule, and Karmada then treats the object as healthy.
         let expected = match case["expect"]["healthy"].as_bool() {
             Some(false) => Health::Unhealthy,
             Some(true) | None => Health::Healthy,
@@ -106,8 +106,8 @@ fn what_is_well() {
     }
 }
 
-/// The member's own autoscaler decides how many there are. Everything else that the reference retains is left alone by
-/// server-side apply.
+/// An autoscaler in the member controls the replica count. Server-side apply already preserves all other fields that Karmada
+/// retains.
 #[test]
 fn what_the_member_scales_is_retained() {
     let cases = cases("retain");
@@ -120,7 +120,7 @@ fn what_the_member_scales_is_retained() {
         let mut desired = case["input"]["desired"].clone();
         let asked = desired["spec"]["replicas"].clone();
         retain(&mut desired, &case["input"]["observed"]);
-        // A copy without a number is an error there; here it gets the template's.
+        // Karmada fails if the live object has no replica count. Evenkeel uses the template's.
         let expected = match &case["expect"]["object"] {
             Value::Null => &asked,
             object => &object["spec"]["replicas"],

@@ -1,4 +1,4 @@
-//! What the member serves: from discovery, with what a partial failure leaves unknown kept as it was.
+//! API discovery of the member. After a partial failure, the failed group versions keep their previous resources.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use crate::{client::Failure, response::ask};
 
-/// One answer asks for both forms; servers without the first give the second.
+/// Requests aggregated discovery. A server that does not support it responds in the legacy format.
 const ACCEPT: &str =
     "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json";
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -30,16 +30,16 @@ pub struct Resource {
     pub namespaced: bool,
 }
 
-/// All of them, by `group/version`.
+/// The resources that the member serves, by `group/version`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalogue {
     versions: BTreeMap<String, Vec<Resource>>,
-    /// Those that the last discovery could not read.
+    /// The group versions for which the last discovery failed.
     unread: BTreeSet<String>,
 }
 
 impl Catalogue {
-    /// The resource of an object's apiVersion and kind.
+    /// Returns the resource for an apiVersion and a kind.
     pub fn find(&self, api_version: &str, kind: &str) -> Option<&Resource> {
         self.versions
             .get(api_version)?
@@ -47,7 +47,7 @@ impl Catalogue {
             .find(|resource| resource.kind == kind)
     }
 
-    /// A kind in whatever version of its group it is served, with the `group/version`. The group of core objects is empty.
+    /// Finds a kind in any served version of its group, and returns it with its `group/version`. The core group is empty.
     pub fn find_any(&self, group: &str, kind: &str) -> Option<(&str, &Resource)> {
         let of_group = self.versions.iter().rev();
         of_group
@@ -58,12 +58,12 @@ impl Catalogue {
             })
     }
 
-    /// Whether the last discovery read all of a group. One that found nothing at all has read nothing: every server has some.
+    /// Returns whether the last discovery succeeded for all versions of a group. An entirely empty result counts as a failure.
     pub fn is_read(&self, group: &str) -> bool {
         !self.versions.is_empty() && self.unread().all(|unread| group_of(unread) != group)
     }
 
-    /// The reason of the condition about completeness.
+    /// Returns the reason of the CompleteAPIEnablements condition.
     pub fn completeness(&self) -> &'static str {
         if self.versions.is_empty() {
             REASON_EMPTY
@@ -74,12 +74,12 @@ impl Catalogue {
         }
     }
 
-    /// What could not be read.
+    /// Returns the group versions for which the last discovery failed.
     pub fn unread(&self) -> impl Iterator<Item = &str> {
         self.unread.iter().map(String::as_str)
     }
 
-    /// As the Cluster's status has it.
+    /// Returns the resources in the form of the Cluster's `status.apiEnablements`.
     pub fn enablements(&self) -> Vec<ApiEnablement> {
         self.versions
             .iter()
@@ -96,7 +96,7 @@ impl Catalogue {
             .collect()
     }
 
-    /// This, and of what it could not read what was known before.
+    /// Fills in the group versions that failed with their resources from the `last` discovery.
     #[must_use]
     pub fn after(mut self, last: &Self) -> Self {
         for group_version in &self.unread {
@@ -109,7 +109,7 @@ impl Catalogue {
         self
     }
 
-    /// The same, of which this `group/version` could not be read.
+    /// Marks a `group/version` as failed.
     #[cfg(test)]
     #[must_use]
     pub fn without(mut self, group_version: &str) -> Self {
@@ -118,7 +118,7 @@ impl Catalogue {
         self
     }
 
-    /// One that serves these: apiVersion, plural, kind, namespaced.
+    /// Builds discovery data from tuples of apiVersion, plural, kind and namespaced.
     #[cfg(test)]
     pub fn with(resources: &[(&str, &str, &str, bool)]) -> Self {
         let mut catalogue = Self::default();
@@ -202,7 +202,7 @@ fn group_version(group: &str, version: &str) -> String {
     }
 }
 
-/// Takes an aggregated answer into the catalogue. `None`: the server answered in the older form.
+/// Adds an aggregated discovery response to `catalogue`. Returns `None` if the response is in the legacy format.
 fn aggregated(catalogue: &mut Catalogue, answer: &Value) -> Option<Result<(), Failure>> {
     if answer["kind"] != "APIGroupDiscoveryList" {
         return None;
@@ -234,7 +234,7 @@ fn aggregated(catalogue: &mut Catalogue, answer: &Value) -> Option<Result<(), Fa
     Some(Ok(()))
 }
 
-/// The `group/version`s that an answer in the older form names.
+/// Returns the group versions that a legacy discovery response lists.
 fn older(answer: &Value) -> Vec<String> {
     if answer["kind"] == "APIVersions" {
         let versions = answer["versions"].as_array().into_iter().flatten();
@@ -251,7 +251,7 @@ fn older(answer: &Value) -> Vec<String> {
         .collect()
 }
 
-/// The resources of an APIResourceList.
+/// Returns the resources of an APIResourceList.
 fn listed(answer: &Value) -> Vec<Resource> {
     let text =
         |resource: &Value, name: &str| resource[name].as_str().unwrap_or_default().to_owned();
@@ -277,7 +277,7 @@ async fn get(client: &kube::Client, path: &str) -> Result<Value, Failure> {
         .map_err(|_| Failure::Late(DEADLINE))?
 }
 
-/// Asks the member for everything that it serves. Fails only when nothing can be known.
+/// Discovers all resources that the member serves. Fails only if `/api` or `/apis` cannot be read.
 pub async fn discover(client: &kube::Client) -> Result<Catalogue, Failure> {
     let mut catalogue = Catalogue::default();
     let mut unread = Vec::new();
@@ -305,7 +305,7 @@ pub async fn discover(client: &kube::Client) -> Result<Catalogue, Failure> {
         match answer {
             Ok(resources) => catalogue.insert(name, resources),
             Err(failure) => {
-                tracing::debug!(group_version = name, error = %failure, "discovery failed in part");
+                tracing::debug!(group_version = name, error = %failure, "failed to discover API group version");
                 catalogue.unread.insert(name);
             }
         }
@@ -359,7 +359,7 @@ mod tests {
         assert_eq!(current.find("apps/v1", "Scale"), None);
     }
 
-    /// 7373 of the reference: a discovery that failed for a moment said that the member serves nothing.
+    /// Karmada issue 7373: a transient discovery failure must not report that the member serves nothing.
     #[test]
     fn what_cannot_be_read_stays_as_it_was() {
         let good = catalogue("Current");
@@ -368,7 +368,7 @@ mod tests {
         let kept = stale.after(&good);
         assert_eq!(kept.completeness(), "Partial");
         assert_eq!(kept.enablements(), good.enablements());
-        // A group that is no longer served goes.
+        // A group that the member has stopped serving is removed.
         assert_eq!(Catalogue::default().after(&good), Catalogue::default());
         assert_eq!(Catalogue::default().completeness(), "Empty");
         let read = [&kept, &good, &Catalogue::default()].map(|one| one.is_read("batch"));

@@ -1,7 +1,7 @@
-//! The member's nodes and pods, as little of each as the summaries need.
+//! A compact cache of the member's nodes and pods, with only the fields that the status and topology reports need.
 //!
-//! A pod is 32 bytes: its UID, the workload that it belongs to, and two small numbers, for its node and for what it asks
-//! for, which many pods share.
+//! A pod takes 32 bytes: its UID, a hash of its workload, and the interned ids of its node name and its resource requests,
+//! which many pods share.
 
 use std::{
     collections::HashMap,
@@ -18,12 +18,12 @@ use super::{
     requests::pod_requests,
 };
 
-/// Amounts by name, in the order of names.
+/// Resource quantities, sorted by resource name.
 #[derive(Clone, Debug)]
 pub struct Amounts(Box<[(Box<str>, Quantity)]>);
 
 impl Amounts {
-    /// What is in it.
+    /// Iterates over the resource names and quantities.
     pub fn iter(&self) -> impl Iterator<Item = (&str, Quantity)> {
         self.0.iter().map(|(name, amount)| (&**name, *amount))
     }
@@ -45,7 +45,7 @@ impl AsRef<Self> for Amounts {
     }
 }
 
-// Two spellings of one amount are two amounts here: each is printed as it was read.
+// Equal quantities in different formats are distinct, so that each is printed in its original format.
 impl PartialEq for Amounts {
     fn eq(&self, other: &Self) -> bool {
         self.0.len() == other.0.len()
@@ -69,14 +69,14 @@ impl Hash for Amounts {
     }
 }
 
-/// A UID, whatever it looks like.
+/// A parsed UUID, or the hash of a UID in any other format.
 type Uid = [u8; 16];
 
 #[derive(Clone, Copy, Debug)]
 struct Pod {
-    /// Of [`Census::names`]; [`NOWHERE`]: no node was found for it yet.
+    /// An id in [`NodePodCache::names`], or [`UNSCHEDULED`].
     node: u32,
-    /// Of [`Census::amounts`].
+    /// An id in [`NodePodCache::amounts`].
     requests: u32,
     subject: Subject,
     round: u8,
@@ -88,58 +88,58 @@ const NOWHERE: u32 = u32::MAX;
 #[derive(Clone, Copy, Debug)]
 struct Node {
     allocatable: u32,
-    /// Of [`Census::looks`].
+    /// An id in [`NodePodCache::profiles`].
     looks: u32,
     round: u8,
     ready: bool,
 }
 
-/// How far a list has got: rounds tell what a new list did not confirm.
+/// The progress of listing. Each list has a new round number, so entries with an older one were missing from it.
 #[derive(Clone, Copy, Debug, Default)]
 struct Round {
     current: u8,
     complete: bool,
 }
 
-/// All of them. Fed by lists and watches.
+/// The member's nodes and pods, updated by lists and watches.
 #[derive(Debug, Default)]
 pub struct Census {
     pods: HashMap<Uid, Pod>,
-    /// By the number of their name.
+    /// The nodes, by the id of their name.
     nodes: HashMap<u32, Node>,
     names: Interner<str>,
     amounts: Interner<Amounts>,
     looks: Interner<Looks>,
-    /// Node labels that are reported beside [`NODE_LABELS`].
+    /// The node labels that are reported in addition to [`NODE_LABELS`].
     more_labels: Vec<String>,
     pod_round: Round,
     node_round: Round,
 }
 
-/// Pods that ask for the same on the same node.
+/// Pods on the same node with the same resource requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Group<'a> {
-    /// `None`: no node was found for them yet.
+    /// The node's id, or `None` for unscheduled pods.
     pub node: Option<u32>,
     pub requests: &'a Amounts,
     pub pods: u32,
 }
 
-/// A node of the census.
+/// A cached node.
 #[derive(Clone, Copy, Debug)]
 pub struct NodeView<'a> {
     pub id: u32,
     pub allocatable: &'a Amounts,
     pub ready: bool,
-    /// The number of its looks.
+    /// The id of the node's [`NodeProfile`].
     pub looks: u32,
 }
 
-/// A pod that takes room on a node.
+/// A pod that is bound to a node and has not terminated.
 #[derive(Clone, Copy, Debug)]
 pub struct Resident {
     pub node: u32,
-    /// The number of what it asks for.
+    /// The id of the pod's resource requests.
     pub requests: u32,
     pub subject: Subject,
     pub phase: Phase,
@@ -156,7 +156,7 @@ fn uid_of(uid: &str) -> Uid {
 }
 
 impl Census {
-    /// One that tells nodes apart by these labels too.
+    /// Creates a cache that also distinguishes nodes by these labels.
     pub fn with_labels(more_labels: Vec<String>) -> Self {
         Self {
             more_labels,
@@ -164,14 +164,14 @@ impl Census {
         }
     }
 
-    /// The labels by which nodes are told apart, the most telling first.
+    /// Returns the labels that distinguish nodes, the most significant first.
     pub fn labels(&self) -> impl Iterator<Item = &str> {
         let [first @ .., last] = &NODE_LABELS;
         let more = self.more_labels.iter().map(String::as_str);
         first.iter().copied().chain(more).chain([*last])
     }
 
-    /// Whether everything was seen at least once.
+    /// Returns whether nodes and pods have both been listed at least once.
     pub fn is_complete(&self) -> bool {
         self.pod_round.complete && self.node_round.complete
     }
@@ -184,12 +184,12 @@ impl Census {
         self.nodes.len()
     }
 
-    /// A new list of pods begins.
+    /// Starts a new list of pods.
     pub fn restart_pods(&mut self) {
         self.pod_round.current = self.pod_round.current.wrapping_add(1);
     }
 
-    /// The list of pods ended: what it did not name is gone.
+    /// Completes a list of pods, and removes the pods that it did not contain.
     pub fn pods_listed(&mut self) {
         let round = self.pod_round.current;
         let gone: Vec<Uid> = self
@@ -204,7 +204,7 @@ impl Census {
         self.pod_round.complete = true;
     }
 
-    /// A pod is there, or changed.
+    /// Adds or updates a pod.
     pub fn put_pod(&mut self, item: &PodItem) {
         let node = match item.spec.node_name.as_deref() {
             Some(name) if !name.is_empty() => self.names.hold(Name(name)),
@@ -223,7 +223,6 @@ impl Census {
         }
     }
 
-    /// A pod is gone.
     pub fn remove_pod(&mut self, item: &PodItem) {
         self.drop_pod(uid_of(&item.metadata.uid));
     }
@@ -241,12 +240,12 @@ impl Census {
         }
     }
 
-    /// A new list of nodes begins.
+    /// Starts a new list of nodes.
     pub fn restart_nodes(&mut self) {
         self.node_round.current = self.node_round.current.wrapping_add(1);
     }
 
-    /// The list of nodes ended: what it did not name is gone.
+    /// Completes a list of nodes, and removes the nodes that it did not contain.
     pub fn nodes_listed(&mut self) {
         let round = self.node_round.current;
         let gone: Vec<u32> = self
@@ -261,7 +260,7 @@ impl Census {
         self.node_round.complete = true;
     }
 
-    /// A node is there, or changed.
+    /// Adds or updates a node.
     pub fn put_node(&mut self, item: NodeItem) {
         let id = self.names.hold(Name(&item.metadata.name));
         let ready = item.is_ready();
@@ -283,7 +282,6 @@ impl Census {
         }
     }
 
-    /// A node is gone.
     pub fn remove_node(&mut self, item: &NodeItem) {
         if let Some(id) = self.names.find(&item.metadata.name) {
             self.drop_node(id);
@@ -298,7 +296,7 @@ impl Census {
         }
     }
 
-    /// The node of this number, if it is known.
+    /// Returns the node with this id.
     pub fn node(&self, id: u32) -> Option<NodeView<'_>> {
         let node = self.nodes.get(&id)?;
         Some(NodeView {
@@ -309,17 +307,17 @@ impl Census {
         })
     }
 
-    /// What a node looks like, by the number of its looks.
+    /// Returns the node profile with this id.
     pub fn looks(&self, id: u32) -> Option<&Looks> {
         self.looks.get(id)
     }
 
-    /// What a pod asks for, by its number.
+    /// Returns the resource requests with this id.
     pub fn requests(&self, id: u32) -> Option<&Amounts> {
         self.amounts.get(id)
     }
 
-    /// The pods that take room on nodes, in no order.
+    /// Returns the pods that are bound to a node and have not terminated, in arbitrary order.
     pub fn residents(&self) -> impl Iterator<Item = Resident> {
         let pods = self.pods.values();
         pods.filter(|pod| pod.phase != Phase::Finished && pod.node != NOWHERE)
@@ -331,12 +329,12 @@ impl Census {
             })
     }
 
-    /// The nodes, in no order.
+    /// Returns the nodes in arbitrary order.
     pub fn nodes(&self) -> impl Iterator<Item = NodeView<'_>> {
         self.nodes.keys().filter_map(|id| self.node(*id))
     }
 
-    /// The pods that did not finish, grouped, in the order of their nodes; those without one come last.
+    /// Groups the non-terminated pods by node and requests. Groups are sorted by node, with unscheduled pods last.
     pub fn groups(&self) -> Groups<'_> {
         let active = || {
             self.pods
@@ -353,13 +351,13 @@ impl Census {
         }
     }
 
-    /// How many different names and amounts are kept.
+    /// Returns the numbers of interned node names and resource lists.
     pub fn distinct(&self) -> (usize, usize) {
         (self.names.len(), self.amounts.len())
     }
 }
 
-/// Gives out groups one by one: a large member has many, and nobody needs all of them at once.
+/// An iterator over pod groups. It builds them lazily because a large member has many.
 #[derive(Debug)]
 pub struct Groups<'a> {
     census: &'a Census,
@@ -380,14 +378,14 @@ impl<'a> Iterator for Groups<'a> {
         self.next += same;
         Some(Group {
             node: (node != NOWHERE).then_some(node),
-            // What a pod asks for is kept as long as the pod is.
+            // Requests stay interned for as long as a pod refers to them.
             requests: self.census.amounts.get(requests)?,
             pods: u32::try_from(same).unwrap_or(u32::MAX),
         })
     }
 }
 
-/// A borrowed name on its way into the interner.
+/// A borrowed name that the interner copies only if it is new.
 struct Name<'a>(&'a str);
 
 impl AsRef<str> for Name<'_> {
@@ -470,7 +468,7 @@ mod tests {
         census.pods_listed();
         census.nodes_listed();
         assert!(census.is_complete());
-        // A list that breaks off and begins again.
+        // A list is interrupted and restarts.
         census.restart_pods();
         census.put_pod(&pod("a", Some("n1"), "1", "Running"));
         census.restart_pods();

@@ -1,4 +1,4 @@
-//! The member's nodes in cells, and in which of them the pods of a workload are.
+//! Groups nodes into cells (nodes with equal topology labels, taints and schedulability), and counts workloads' pods per cell.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -22,15 +22,15 @@ use super::{
 
 const PODS: &str = "pods";
 
-/// What one look at the census tells.
+/// The topology and pod locations computed from one snapshot of the cache.
 #[derive(Debug, Default)]
 pub struct Survey {
     pub topology: ClusterTopologySpec,
-    /// Of each workload that was asked about, sorted by cell; of one without pods on nodes there is nothing.
+    /// The pod counts of each requested workload, sorted by cell. A workload without scheduled pods has no entry.
     pub pods: HashMap<Subject, Vec<CellPods>>,
 }
 
-/// Groups the nodes into cells, and finds the pods of these workloads.
+/// Groups the nodes into cells, and locates the pods of the workloads that `is_requested` selects.
 pub fn survey(census: &Census, asked: impl Fn(Subject) -> bool) -> Survey {
     let mut sizes = HashMap::<u32, usize>::new();
     for node in census.nodes() {
@@ -53,7 +53,7 @@ pub fn survey(census: &Census, asked: impl Fn(Subject) -> bool) -> Survey {
             add_times(&mut cell.allocatable, node.allocatable, 1);
         }
     }
-    // Many pods of a cell ask for the same: amounts are added once for all of them.
+    // Many pods in a cell have equal requests, so each distinct request is multiplied and added once.
     let mut asking = HashMap::<(usize, u32), u32>::new();
     let mut whereabouts = HashMap::<Subject, BTreeMap<usize, i32>>::new();
     for pod in census.residents() {
@@ -97,15 +97,15 @@ pub fn survey(census: &Census, asked: impl Fn(Subject) -> bool) -> Survey {
 
 struct Grouping {
     labels: Vec<String>,
-    /// Sorted by name, without numbers.
+    /// The cells, sorted by name, with their counts and resources still empty.
     cells: Vec<Cell>,
-    /// By the number of the looks.
+    /// The index in `cells` for each node profile id.
     of_looks: HashMap<u32, usize>,
     omitted: usize,
 }
 
-/// Which looks are which cell. When there are too many, labels are given up, the least telling first; if that is not
-/// enough, the smallest cells.
+/// Assigns node profiles to cells. If there are too many cells, labels are dropped, the least significant first. If that is not
+/// enough, the smallest cells are omitted.
 fn group(census: &Census, sizes: &HashMap<u32, usize>) -> Grouping {
     let mut labels: Vec<String> = census.labels().map(str::to_owned).collect();
     let mut groups = loop {
@@ -159,7 +159,7 @@ fn group(census: &Census, sizes: &HashMap<u32, usize>) -> Grouping {
     }
 }
 
-/// The zone, for people, and what makes the name unique and lasting.
+/// Returns a cell's name: its zone or region for readability, and a hash that makes the name unique and stable.
 fn name(looks: &Looks) -> String {
     const PLACES: [&str; 2] = [
         "topology.kubernetes.io/zone",
@@ -185,23 +185,23 @@ fn name(looks: &Looks) -> String {
     part(if looks.unschedulable { "off" } else { "on" });
     name.push('-');
     for byte in &hash.finalize()[..4] {
-        // Writing to a text does not fail.
+        // Writing to a String cannot fail.
         let _ = write!(name, "{byte:02x}");
     }
     name
 }
 
-/// A cell's requests may drift by this share of what it has, in percent, before they are written for their own sake.
+/// The change in a cell's requests, in percent of its allocatable resources, above which the topology is written again.
 const DRIFT: i128 = 5;
 
-/// Whether placement could decide otherwise by the new report than by the one that stands: anything but requests that
-/// changed by little.
+/// Returns whether the new topology differs enough from the published one to affect scheduling. Every change counts, except
+/// for small changes in requests.
 pub fn matters(before: &ClusterTopologySpec, now: &ClusterTopologySpec) -> bool {
     let same = before.node_labels == now.node_labels
         && before.omitted_nodes == now.omitted_nodes
         && before.cells.len() == now.cells.len();
     let differs = |(before, now): (&Cell, &Cell)| {
-        // Everything else of a cell follows from its name.
+        // The name is a hash of the cell's labels, taints and schedulability.
         before.name != now.name
             || (before.nodes, before.ready) != (now.nodes, now.ready)
             || before.allocatable != now.allocatable
@@ -350,7 +350,7 @@ mod tests {
                 .iter()
                 .all(|key| !given_up.contains(&key.as_str()))
         );
-        // Taints are never given up: a pod that does not tolerate them has no place there.
+        // Taints are never dropped, because pods that do not tolerate them cannot run in the cell.
         for number in 0..2 * MOST_CELLS {
             let taint = json!({"taints": [{"key": "owner", "value": number.to_string(), "effect": "NoSchedule"}]});
             node(&mut census, &format!("t{number}"), true, &zone("a"), &taint);
@@ -364,7 +364,7 @@ mod tests {
         );
         assert!(
             topology.cells.iter().any(|cell| cell.nodes > 1),
-            "the largest stay"
+            "the largest cells are kept"
         );
         assert!(evenkeel_shared::topology::validate(&topology).is_empty());
     }

@@ -1,8 +1,8 @@
-//! Values that repeat, kept once and named by a small number.
+//! A reference-counted interner, which stores each distinct value once under a small id.
 
 use std::{collections::HashMap, hash::Hash, sync::Arc};
 
-/// Counts the uses of each value and forgets those without any: what is kept is bounded by what is in use.
+/// Counts the references to each value and drops unreferenced values, so memory is bounded by the values in use.
 #[derive(Debug)]
 pub struct Interner<T: ?Sized> {
     ids: HashMap<Arc<T>, u32>,
@@ -27,7 +27,7 @@ impl<T: ?Sized> Default for Interner<T> {
 }
 
 impl<T: ?Sized + Eq + Hash> Interner<T> {
-    /// One more use of this value. Pair with [`Interner::release`].
+    /// Adds a reference to a value and returns its id. Pair with [`Interner::release`].
     pub fn hold<V>(&mut self, value: V) -> u32
     where
         V: AsRef<T> + Into<Arc<T>>,
@@ -52,7 +52,7 @@ impl<T: ?Sized + Eq + Hash> Interner<T> {
         id
     }
 
-    /// One use less.
+    /// Removes a reference, and drops the value with the last one.
     pub fn release(&mut self, id: u32) {
         let Some(slot) = self.slots.get_mut(id as usize) else {
             return;
@@ -70,12 +70,12 @@ impl<T: ?Sized + Eq + Hash> Interner<T> {
         self.slots.get(id as usize)?.value.as_deref()
     }
 
-    /// The number of a value that is in use.
+    /// Returns the id of an interned value.
     pub fn find(&self, value: &T) -> Option<u32> {
         self.ids.get(value).copied()
     }
 
-    /// How many values are in use.
+    /// Returns the number of interned values.
     pub fn len(&self) -> usize {
         self.ids.len()
     }
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// An id names its value as long as it is in use, and nothing is kept that is not.
+        /// An id resolves to its value while it is referenced, and unreferenced values are dropped.
         #[test]
         fn ids_name_their_values(steps in prop::collection::vec((0_u8..6, any::<bool>()), 0..80)) {
             let mut interner = Interner::<str>::default();

@@ -1,4 +1,4 @@
-//! Nodes and pods as they come from the member: of each only what is looked at.
+//! Partial Node and Pod types, with only the fields that the cache needs.
 
 use std::{
     collections::{BTreeMap, HashMap, hash_map::DefaultHasher},
@@ -13,7 +13,7 @@ use serde::Deserialize;
 
 use super::requests::PodSpec;
 
-/// A pod.
+/// The decoded fields of a Pod.
 #[derive(Debug, Deserialize)]
 pub struct PodItem {
     pub metadata: PodMeta,
@@ -42,7 +42,7 @@ pub struct Owner {
     pub controller: Option<bool>,
 }
 
-/// The one label that tells a Deployment's ReplicaSet.
+/// The only pod label that is decoded. It identifies the ReplicaSet of a Deployment.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct PodLabels {
@@ -56,24 +56,24 @@ pub struct PodStatus {
     pub phase: Option<String>,
 }
 
-/// Where a pod stands in its life.
+/// The stage of a pod's lifecycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// It runs, or is to run.
+    /// The pod is pending or running.
     Active,
-    /// It is being deleted, and takes its room until it is gone.
+    /// The pod is terminating, and holds its resources until it is deleted.
     Ending,
-    /// It takes no room any more.
+    /// The pod has succeeded or failed, and holds no resources.
     Finished,
 }
 
-/// Which workload a pod belongs to: a short hash, since a large member keeps one for each of its pods. It means nothing
-/// outside this process.
+/// The identity of a pod's workload. It is a short hash because the cache stores one for every pod, and it is valid only
+/// within this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Subject([u8; 6]);
 
 impl Subject {
-    /// The workload of this name.
+    /// Returns the identity of the named workload.
     pub fn new(namespace: &str, kind: &str, name: &str) -> Self {
         let mut hasher = DefaultHasher::new();
         (namespace, kind, name).hash(&mut hasher);
@@ -92,8 +92,8 @@ impl PodItem {
         }
     }
 
-    /// The workload that made it, or the pod itself. A Deployment's pods belong to a ReplicaSet that is named after it
-    /// and the hash of the template.
+    /// Returns the workload that controls the pod, or else the pod itself. A ReplicaSet whose name ends in the pod's
+    /// `pod-template-hash` resolves to its Deployment.
     pub fn subject(&self) -> Subject {
         let meta = &self.metadata;
         let mut owners = meta.owner_references.iter().flatten();
@@ -114,7 +114,7 @@ impl PodItem {
     }
 }
 
-/// A node.
+/// The decoded fields of a Node.
 #[derive(Debug, Deserialize)]
 pub struct NodeItem {
     pub metadata: NodeMeta,
@@ -159,12 +159,12 @@ pub struct NodeCondition {
     pub status: String,
 }
 
-/// What placement can tell nodes apart by.
+/// The properties by which the scheduler distinguishes nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Looks {
-    /// The reported ones.
+    /// The node's reported topology labels.
     pub labels: BTreeMap<String, String>,
-    /// Key, value and effect.
+    /// The key, value and effect of each taint.
     pub taints: Vec<(String, String, String)>,
     pub unschedulable: bool,
 }
@@ -175,7 +175,7 @@ impl AsRef<Self> for Looks {
     }
 }
 
-/// Taints under these prefixes say how a node is doing, which its conditions and `unschedulable` say too.
+/// Taints with these prefixes only mirror a node's conditions and `unschedulable`, so they are ignored.
 const STATES: [&str; 2] = ["node.kubernetes.io/", "node.cloudprovider.kubernetes.io/"];
 
 impl NodeItem {
@@ -184,7 +184,7 @@ impl NodeItem {
         conditions.any(|condition| condition.r#type == "Ready" && condition.status == "True")
     }
 
-    /// What it looks like by these labels.
+    /// Returns the node's profile, restricted to these labels.
     pub fn looks<'a>(&self, labels: impl Iterator<Item = &'a str>) -> Looks {
         let own = self.metadata.labels.as_ref();
         let labels = labels

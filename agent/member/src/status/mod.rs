@@ -1,7 +1,7 @@
-//! What is found out about a member and told to the control plane.
+//! Collects a member's status and topology, and reports them to the control plane.
 //!
-//! Pure: [`apis`], [`items`], [`requests`], [`cache`], [`summary`], [`cells`], [`pod_locations`], [`report`]. Shells: [`topology`],
-//! [`watchers`], [`probe`]. What a probe means, and when a change counts, is in [`evenkeel_shared::health`].
+//! [`watchers`] keep [`cache`] and [`apis`] current. [`summary`] and [`report`] compute the Cluster's status, and [`topology`]
+//! publishes [`cells`]. [`evenkeel_shared::health`] interprets and debounces the results of [`probe`].
 
 pub mod apis;
 pub mod cache;

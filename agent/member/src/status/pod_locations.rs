@@ -1,4 +1,4 @@
-//! The Works that ask where their pods are, and what stands in their status.
+//! An index of the Works that request pod counts per cell, with the counts that their status currently has.
 
 use std::collections::BTreeMap;
 
@@ -11,20 +11,20 @@ use parking_lot::Mutex;
 use super::items::Subject;
 use crate::watcher::Event;
 
-/// One of them.
+/// One Work's request for pod locations.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Question {
     pub subject: Subject,
-    /// What the Work's status says now.
+    /// The current value of the Work's `status.cells`.
     pub told: Vec<CellPods>,
 }
 
-/// All of them, by name. Follows the events of Works that delivery hears of.
+/// The requests by Work name. The Work controller's watch keeps them current.
 #[derive(Debug, Default)]
 pub struct Asked(Mutex<BTreeMap<String, Question>>);
 
 impl Asked {
-    /// Takes note of an event.
+    /// Updates the index from a Work event.
     pub fn see(&self, event: &Event<Work>) {
         let mut questions = self.0.lock();
         match event {
@@ -44,12 +44,12 @@ impl Asked {
         }
     }
 
-    /// All that are asked now.
+    /// Returns a snapshot of all requests.
     pub fn questions(&self) -> BTreeMap<String, Question> {
         self.0.lock().clone()
     }
 
-    /// The Work's status says so from now on.
+    /// Records the value that was written to a Work's `status.cells`.
     pub fn told(&self, work: &str, cells: &[CellPods]) {
         if let Some(question) = self.0.lock().get_mut(work) {
             question.told = cells.to_vec();
@@ -73,7 +73,7 @@ fn question(work: &Work) -> Option<Question> {
     })
 }
 
-/// Whether only what [`Asked`] is about differs between two readings of a Work.
+/// Returns whether two versions of a Work differ in `status.cells`, and in nothing that needs a reconcile.
 pub fn is_only_told(before: &Work, after: &Work) -> bool {
     let rest = |work: &Work| {
         let status = work.status.as_ref();

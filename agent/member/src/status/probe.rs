@@ -1,4 +1,4 @@
-//! Asking the member's API server how it is.
+//! Probes the health endpoint of the member's API server.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::client::Failure;
 
-/// Probes once, within the deadline.
+/// Probes `/readyz`, or `/healthz` if that returns 404. Both requests share the timeout.
 pub async fn probe(client: &kube::Client, deadline: Duration) -> Observation {
     let end = Instant::now() + deadline;
     let mut answer = ask(client, HEALTH, end, deadline).await;
@@ -43,7 +43,7 @@ async fn ask(client: &kube::Client, path: &str, end: Instant, deadline: Duration
             failure => Answer::Nothing(failure.to_string()),
         },
         Err(_) => Answer::Nothing(format!(
-            "no answer within {}",
+            "no response within {}",
             humantime::format_duration(deadline)
         )),
     }

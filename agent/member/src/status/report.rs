@@ -1,7 +1,7 @@
-//! What the agent wants the Cluster's status to say, and the smallest patch that makes it say so.
+//! The agent's desired Cluster status, and the minimal merge patch that sets it.
 //!
-//! Only the agent's own fields are ever in the patch. Conditions are a list, which a merge patch replaces whole: so
-//! one that changes them names the version of the object that the others' conditions were read from.
+//! The patch contains only the agent's own fields. A merge patch replaces the whole list of conditions, so a patch that changes
+//! them is conditional on the resourceVersion from which other controllers' conditions were read.
 
 use evenkeel_shared::{
     cluster::{ApiEnablement, Cluster, ClusterStatus, NodeSummary, ResourceSummary},
@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 
 use super::apis::Catalogue;
 
-/// The agent's own fields. `None`: not known yet, so what stands there stays.
+/// The status fields that the agent owns. A field that is `None` is not known yet, and keeps its current value.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     pub ready: Option<Condition>,
@@ -25,7 +25,7 @@ pub struct Report {
     pub resources: Option<ResourceSummary>,
 }
 
-/// The condition about the list of what the member serves.
+/// Returns the CompleteAPIEnablements condition.
 pub fn complete(catalogue: &Catalogue, now: Timestamp) -> Condition {
     let reason = catalogue.completeness();
     let (status, message) = if reason == REASON_COMPLETE {
@@ -35,7 +35,7 @@ pub fn complete(catalogue: &Catalogue, now: Timestamp) -> Condition {
         let message = if unread.is_empty() {
             "collected an empty API list".to_owned()
         } else {
-            format!("not read: {}", unread.join(", "))
+            format!("API discovery failed for: {}", unread.join(", "))
         };
         ("False", message)
     };
@@ -43,7 +43,7 @@ pub fn complete(catalogue: &Catalogue, now: Timestamp) -> Condition {
 }
 
 impl Report {
-    /// The merge patch for `/status`, or nothing to write. `full` re-asserts everything, changed or not.
+    /// Returns the merge patch for `/status`, or `None` if nothing changes. With `full`, it includes unchanged fields too.
     pub fn patch(&self, cluster: &Cluster, full: bool) -> Option<Value> {
         let nothing = ClusterStatus::default();
         let current = cluster.status.as_ref().unwrap_or(&nothing);
@@ -91,7 +91,7 @@ impl Report {
     }
 }
 
-/// The merge patch from one value to another. `None`: they are the same.
+/// Returns the merge patch from one value to another, or `None` if they are equal.
 fn difference(from: &Value, to: &Value) -> Option<Value> {
     if from == to {
         return None;

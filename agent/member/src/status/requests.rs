@@ -1,13 +1,13 @@
-//! What a pod asks for, as the Kubernetes scheduler counts it.
+//! Computes a pod's effective resource requests as kube-scheduler does.
 //!
-//! Containers and sidecars run together; an init container runs alone beside the sidecars that were started before
-//! it. So: the larger of the sum of the former and each step of the latter, per resource; where the pod has requests
-//! of its own (cpu, memory, huge pages) they stand in place of that; the overhead is added.
+//! Containers and sidecars run together, and an init container runs with the sidecars that were started before it. For each
+//! resource, the request is the largest of these sums. Pod-level requests (cpu, memory, huge pages) replace that value, and the
+//! pod overhead is added.
 
 use evenkeel_shared::cluster::ResourceList;
 use serde::Deserialize;
 
-/// The part of a pod's spec that counts.
+/// The fields of a PodSpec that determine the pod's node and requests.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PodSpec {
@@ -40,7 +40,7 @@ fn requests(
         .flatten()
 }
 
-/// Adds, per resource.
+/// Adds quantities to `sum`, resource by resource.
 pub fn add<'a>(
     sum: &mut ResourceList,
     more: impl IntoIterator<Item = (&'a String, &'a evenkeel_shared::quantity::Quantity)>,
@@ -67,7 +67,7 @@ fn raise(most: &mut ResourceList, other: &ResourceList) {
     }
 }
 
-/// What the pod asks for.
+/// Returns the pod's effective resource requests.
 pub fn pod_requests(pod: &PodSpec) -> ResourceList {
     let mut running = ResourceList::new();
     for container in &pod.containers {
@@ -114,7 +114,7 @@ mod tests {
     #[test]
     fn as_the_scheduler_counts() {
         for (name, pod, expected) in [
-            ("nothing asked for", json!({"containers": [{}]}), None),
+            ("no requests", json!({"containers": [{}]}), None),
             (
                 "containers add up",
                 json!({"containers": [cpu("1"), cpu("500m")]}),

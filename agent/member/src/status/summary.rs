@@ -1,4 +1,4 @@
-//! Sums over the census: what the member has, what is taken, what is asked for, and how its nodes are filled.
+//! Computes the Cluster's `nodeSummary` and `resourceSummary` from the node and pod cache.
 
 use std::collections::HashSet;
 
@@ -11,7 +11,7 @@ use super::cache::{Amounts, Census, Group};
 
 const PODS: &str = "pods";
 
-/// The number of nodes, and of those that are ready.
+/// Counts all nodes and the ready nodes.
 pub fn node_summary(census: &Census) -> NodeSummary {
     let count = |number: usize| i32::try_from(number).unwrap_or(i32::MAX);
     NodeSummary {
@@ -20,8 +20,8 @@ pub fn node_summary(census: &Census) -> NodeSummary {
     }
 }
 
-/// Allocatable of all nodes; requests of pods on nodes and of pods without one, finished ones left out, each pod
-/// counting one of `pods`; nodes by class of what they have free.
+/// Sums the nodes' allocatable resources and the requests of scheduled and unscheduled pods, and counts nodes per resource model
+/// grade. Terminated pods are ignored, and every other pod requests one of `pods`.
 pub fn resource_summary(census: &Census, models: &[ResourceModel]) -> ResourceSummary {
     let mut allocatable = ResourceList::new();
     for node in census.nodes() {
@@ -63,8 +63,8 @@ fn add_group(sum: &mut ResourceList, group: &Group<'_>) {
     *sum.entry(PODS.to_owned()).or_default() += Quantity::from_units(i64::from(group.pods));
 }
 
-/// Every class with its number of nodes. A node without room for a pod is in none; the others are looked at whatever
-/// it is like. Groups come in the order of their nodes, so one node is filled at a time.
+/// Counts the nodes in each resource model grade. A node that cannot fit another pod has no grade, and does not affect the other
+/// nodes. Pod groups arrive sorted by node, so requests are summed for one node at a time.
 struct Classes<'a> {
     census: &'a Census,
     models: &'a [ResourceModel],
@@ -107,7 +107,7 @@ impl<'a> Classes<'a> {
         add_group(used, group);
     }
 
-    /// The node that was being filled has no more pods.
+    /// Grades the current node, after its last pod group.
     fn close(&mut self) {
         if let Some((node, used)) = self.filling.take()
             && let Some(node) = self.census.node(node)
@@ -135,8 +135,8 @@ impl<'a> Classes<'a> {
     }
 }
 
-/// The last class whose lower bounds the node's free resources reach, resource by resource; the lowest of them
-/// counts. `None`: no room for a pod.
+/// Returns the index of a node's grade: the highest one that each free resource reaches, and of those the lowest. Returns `None`
+/// if the node cannot fit another pod.
 fn class_of(allocatable: &Amounts, used: &ResourceList, models: &[ResourceModel]) -> Option<usize> {
     let free = |name: &str| {
         let all = allocatable
@@ -229,7 +229,7 @@ mod tests {
         assert_eq!(summary.allocatable_modelings, []);
     }
 
-    /// 7757 of the reference: behind a node without room for pods no other one was counted.
+    /// Karmada issue 7757: a node that cannot fit another pod must not stop the remaining nodes from being counted.
     #[test]
     fn one_full_node_hides_no_other() {
         let mut census = Census::default();

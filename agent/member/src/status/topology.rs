@@ -1,4 +1,4 @@
-//! Tells the control plane what the member's nodes are like, and where the pods are of Works that ask for it.
+//! Publishes the member's ClusterTopology, and the pod counts per cell of the Works that request them.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -19,18 +19,18 @@ use super::{
 };
 use crate::client::{Caller, Failure};
 
-/// The topology is written again this often, changed or not.
+/// The interval at which the topology is written even if it has not changed.
 const REASSERT: Duration = Duration::from_mins(5);
 const TOPOLOGIES: &str = "/apis/topology.evenkeel.io/v1alpha1/clustertopologies";
 
-/// What the surveyor works with.
+/// The task that reports one member's topology.
 pub struct Surveyor {
     pub control: Caller,
     pub cluster: String,
-    /// The member's namespace in the control plane, where its Works are.
+    /// The API path of the cluster's Works.
     pub works: String,
     pub census: Arc<Mutex<Census>>,
-    /// Whether all nodes and pods were counted.
+    /// Whether the node and pod cache has synced.
     pub counted: watch::Receiver<bool>,
     pub asked: Arc<Asked>,
     pub standing: watch::Receiver<Standing>,
@@ -38,7 +38,7 @@ pub struct Surveyor {
 }
 
 impl Surveyor {
-    /// Looks and tells for ever. Ends only with the task.
+    /// Reports every `period` until the task is aborted.
     pub async fn run(mut self) {
         let mut written = None::<(ClusterTopologySpec, Instant)>;
         let mut tick = tokio::time::interval(self.period);
@@ -68,8 +68,8 @@ impl Surveyor {
                 match self.write(&topology).await {
                     Ok(()) => written = Some((topology, Instant::now())),
                     Err(failure) => {
-                        tracing::warn!(error = %failure, "the topology is not written");
-                        // Pods are told in its cells.
+                        tracing::warn!(error = %failure, "failed to update ClusterTopology");
+                        // Pod counts refer to cells, so they wait until the topology is written.
                         continue;
                     }
                 }
@@ -83,10 +83,10 @@ impl Surveyor {
                 let patch = json!({"status": {"cells": cells}});
                 match self.control.merge::<_, IgnoredAny>(&path, &patch).await {
                     Ok(_) => self.asked.told(&work, &cells),
-                    // It went in the meantime.
+                    // The Work was deleted meanwhile.
                     Err(failure) if failure.is_not_found() => {}
                     Err(failure) => {
-                        tracing::debug!(work, error = %failure, "not told where its pods are");
+                        tracing::debug!(work, error = %failure, "failed to update pod locations in Work status");
                     }
                 }
             }

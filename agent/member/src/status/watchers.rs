@@ -1,5 +1,5 @@
-//! What feeds the reports: the member's nodes and pods, its discovery and version, and the Cluster object as it stands in the
-//! control plane.
+//! The inputs of the status report: watches of the member's nodes and pods, periodic API discovery, and the cached Cluster
+//! object.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,12 +18,12 @@ use crate::{
     watcher::{Event, Sink},
 };
 
-/// How often discovery and version are asked for.
+/// The interval between refreshes of API discovery and the server version.
 const DISCOVERY_PERIOD: Duration = Duration::from_secs(30);
-/// Requests for more come at most so often.
+/// The minimum interval between refreshes, which limits those that are triggered on demand.
 const DISCOVERY_PAUSE: Duration = Duration::from_secs(2);
 
-/// The census, and word to whoever waits for everything to have been counted once.
+/// The node and pod cache, with a channel that announces when it has synced.
 #[derive(Clone)]
 pub struct Count {
     pub census: Arc<Mutex<Census>>,
@@ -40,7 +40,7 @@ impl Count {
     }
 }
 
-/// Takes pods into the census.
+/// Applies pod events to the cache.
 pub struct PodSink(pub Count);
 
 impl Sink<PodItem> for PodSink {
@@ -57,11 +57,11 @@ impl Sink<PodItem> for PodSink {
     }
 
     fn trouble(&mut self, failure: &Failure) {
-        tracing::debug!(error = %failure, "the member's pods cannot be watched");
+        tracing::debug!(error = %failure, "failed to watch pods in the member cluster");
     }
 }
 
-/// Takes nodes into the census.
+/// Applies node events to the cache.
 pub struct NodeSink(pub Count);
 
 impl Sink<NodeItem> for NodeSink {
@@ -78,19 +78,19 @@ impl Sink<NodeItem> for NodeSink {
     }
 
     fn trouble(&mut self, failure: &Failure) {
-        tracing::debug!(error = %failure, "the member's nodes cannot be watched");
+        tracing::debug!(error = %failure, "failed to watch nodes in the member cluster");
     }
 }
 
-/// The Cluster object in the control plane.
+/// The cached Cluster object of this member.
 #[derive(Clone, Debug)]
 pub struct Standing {
     pub cluster: Arc<Cluster>,
-    /// It was deleted: the member is no longer of the fleet.
+    /// Whether the Cluster was deleted, which removes the member from the fleet.
     pub removed: bool,
 }
 
-/// Takes a newer Cluster into what is known; an older one changes nothing.
+/// Caches a Cluster unless it is older than the cached one, and returns whether it did.
 pub fn newer(standing: &mut Standing, cluster: Cluster) -> bool {
     let version = |cluster: &Cluster| -> Option<u64> {
         cluster.metadata.resource_version.as_ref()?.parse().ok()
@@ -103,26 +103,26 @@ pub fn newer(standing: &mut Standing, cluster: Cluster) -> bool {
     true
 }
 
-/// What the member serves.
+/// The member's discovered APIs and server version.
 #[derive(Clone, Debug, Default)]
 pub struct Served {
     pub catalogue: Arc<Catalogue>,
-    /// Its git version; `None`: not known yet.
+    /// The server's `gitVersion`, or `None` until it has been read.
     pub version: Option<String>,
-    /// Whether anything was read yet.
+    /// Whether discovery has succeeded at least once.
     pub known: bool,
 }
 
-/// Keeps [`Served`] fresh: every now and then, and when `wanted` asks. What fails leaves what was known.
+/// Refreshes [`DiscoveryState`] periodically and whenever `refresh` is notified. A failure keeps the previous data.
 pub async fn keep_served(member: Caller, served: watch::Sender<Served>, wanted: Arc<Notify>) {
     loop {
         let version = member.get::<Value>("/version");
         let (found, version) = tokio::join!(discover(member.client()), version);
         let found = found
-            .inspect_err(|failure| tracing::debug!(error = %failure, "discovery failed"))
+            .inspect_err(|failure| tracing::debug!(error = %failure, "failed to discover the member cluster's APIs"))
             .ok();
         let version = version
-            .inspect_err(|failure| tracing::debug!(error = %failure, "version not read"))
+            .inspect_err(|failure| tracing::debug!(error = %failure, "failed to get the member cluster's version"))
             .ok()
             .and_then(|version| version["gitVersion"].as_str().map(str::to_owned));
         served.send_if_modified(|served| {

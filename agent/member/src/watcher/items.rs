@@ -1,13 +1,13 @@
-//! The items of a Kubernetes list, one at a time, from bytes as they arrive.
+//! A streaming splitter that yields the items of a Kubernetes list as its bytes arrive.
 //!
-//! Only the structure is looked at: strings, escapes and brackets. Whether an item is good JSON is for its reader.
+//! It tracks only strings, escapes and brackets. The decoder of an item checks that the item is valid JSON.
 
-/// Collects bytes and gives out whole items. What is not in `items` is kept as the envelope.
+/// Buffers bytes and yields complete items. Everything outside `items` is kept as the envelope.
 pub struct Items {
     largest: usize,
-    /// Bytes of the current item that is not whole yet.
+    /// The bytes of the current, incomplete item.
     item: Vec<u8>,
-    /// Whole items not taken yet: their ends in `ready`.
+    /// The complete items that have not been consumed. `ends` holds their end offsets.
     ready: Vec<u8>,
     ends: std::collections::VecDeque<usize>,
     taken: usize,
@@ -41,7 +41,7 @@ impl Items {
         }
     }
 
-    /// Fails when an item, or what is around them, is too long.
+    /// Consumes bytes. Fails if an item or the envelope exceeds the size limit.
     pub fn push(&mut self, bytes: &[u8]) -> Result<(), String> {
         if self.ends.is_empty() {
             self.ready.clear();
@@ -50,25 +50,25 @@ impl Items {
         for byte in bytes {
             self.step(*byte);
             if self.item.len() > self.largest || self.envelope.len() > self.largest {
-                return Err(format!("more than {} bytes in one item", self.largest));
+                return Err(format!("a list item has more than {} bytes", self.largest));
             }
         }
         Ok(())
     }
 
-    /// The next whole item.
+    /// Returns the next complete item.
     pub fn next(&mut self) -> Option<&[u8]> {
         let end = self.ends.pop_front()?;
         let start = std::mem::replace(&mut self.taken, end);
         Some(&self.ready[start..end])
     }
 
-    /// The list without its items. Complete after the last byte.
+    /// Returns the list without its items. It is complete after the last byte.
     pub fn envelope(&self) -> &[u8] {
         &self.envelope
     }
 
-    /// Inside one of the items, as opposed to between them.
+    /// Returns whether the parser is inside an item rather than between items.
     fn within_item(&self) -> bool {
         self.listing && self.depth > 2
     }
@@ -126,7 +126,7 @@ impl Items {
                 if self.depth == 1 {
                     self.expect_key = byte == b',';
                 }
-                // The commas between the items go with the items.
+                // The commas between items are dropped, so that the envelope stays valid JSON.
                 if !(self.listing && self.depth == 2) {
                     self.keep(byte, inside);
                 }
@@ -187,7 +187,7 @@ mod tests {
     }
 
     proptest! {
-        /// Items come out as they went in, whatever they hold, wherever the list has them and however the bytes arrive.
+        /// Items round-trip, whatever their content, the position of `items` in the list, and the chunk size.
         #[test]
         fn items_come_out_as_they_went_in(
             objects in prop::collection::vec(prop::collection::btree_map(any::<String>(), value(), 0..4), 0..6),

@@ -1,11 +1,11 @@
-//! Bytes into lines.
+//! Splits a watch stream into lines.
 
-/// Collects bytes and gives out whole lines.
+/// Buffers bytes and yields complete lines.
 pub struct Lines {
     buffer: Vec<u8>,
-    /// Where the next line begins.
+    /// The offset of the next line.
     start: usize,
-    /// Up to here there is no line end after `start`.
+    /// The offset up to which no newline follows `start`.
     searched: usize,
     largest: usize,
 }
@@ -20,13 +20,16 @@ impl Lines {
         }
     }
 
-    /// Fails when what is left without a line end is too long.
+    /// Appends bytes. Fails if the unconsumed bytes exceed the size limit.
     pub fn push(&mut self, bytes: &[u8]) -> Result<(), String> {
         self.buffer.drain(..self.start);
         self.searched -= self.start;
         self.start = 0;
         if self.buffer.len() + bytes.len() > self.largest {
-            return Err(format!("a line of more than {} bytes", self.largest));
+            return Err(format!(
+                "a watch event has more than {} bytes",
+                self.largest
+            ));
         }
         self.buffer.extend_from_slice(bytes);
         if self.buffer.capacity() > 64 * 1024 && self.buffer.len() < 16 * 1024 {
@@ -35,7 +38,7 @@ impl Lines {
         Ok(())
     }
 
-    /// The next whole line that is not empty.
+    /// Returns the next complete line that is not blank.
     pub fn next(&mut self) -> Option<&[u8]> {
         loop {
             let found = self.buffer[self.searched..]
@@ -62,7 +65,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// However the bytes arrive, the lines are the same.
+        /// The lines do not depend on how the bytes are chunked.
         #[test]
         fn chunks_do_not_matter(text in "[ab\n]{0,60}", cuts in prop::collection::vec(1_usize..9, 0..60)) {
             let mut lines = Lines::new(1024);

@@ -1,8 +1,8 @@
-//! List, then watch, for ever: what the agent knows of both sides comes through here.
+//! The list-and-watch loop, like client-go's reflector, for both the control plane and the member.
 //!
-//! Lists are read in pages and item by item, watches line by line; at most one object is held at a time. A watch that
-//! ends is opened again where it ended; one that cannot be (410) begins with a new list. So does every watch of a member
-//! that was interrupted: see [`Sink::RELISTS_AFTER_INTERRUPTION`].
+//! Lists are paginated and decoded item by item, and watches line by line, so at most one object is held at a time. A watch that
+//! ends resumes from its last resourceVersion. After a 410 Gone the loop lists again, as it does after any interrupted watch of
+//! a member: see [`Sink::RELISTS_AFTER_INTERRUPTION`].
 
 mod items;
 mod lines;
@@ -29,26 +29,26 @@ use crate::{
 };
 
 const PAGE: usize = 500;
-/// Two million objects, where the largest clusters have 150,000 pods: a list that goes on after so many has no end.
+/// The limit that stops an endless list. It allows two million objects, while the largest clusters have 150,000 pods.
 const MOST_PAGES: usize = 4000;
-/// From the request to the whole page.
+/// The timeout for reading the body of one page.
 const PAGE_DEADLINE: Duration = Duration::from_mins(1);
 const ANSWER_DEADLINE: Duration = Duration::from_secs(15);
-/// The server ends a watch after so long; drawn between these.
+/// The range from which each watch's `timeoutSeconds` is drawn.
 const WATCH_SECONDS: std::ops::Range<u64> = 300..600;
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_MOST: Duration = Duration::from_secs(30);
 
-/// What is followed.
+/// The collection to list and watch.
 #[derive(Clone, Debug)]
 pub struct Target {
-    /// `/api/v1/pods`
+    /// The collection's API path, such as `/api/v1/pods`.
     pub path: String,
-    /// `labelSelector=…`, without what this module adds; empty for all. Escaped.
+    /// An escaped query parameter such as `labelSelector=…`, or the empty string for all objects.
     pub selector: String,
 }
 
-/// One step of what is followed. After `Restart` and the `Listed` that follow it, `Synced` says that these are all.
+/// A watcher event. A list emits `Restart`, then `Listed` for each object, then `Synced`.
 #[derive(Debug)]
 pub enum Event<T> {
     Restart,
@@ -58,16 +58,16 @@ pub enum Event<T> {
     Deleted(T),
 }
 
-/// Takes the events, in order. It may wait: the stream waits with it.
+/// A handler that receives events in order. A slow handler applies backpressure to the stream.
 pub trait Sink<T>: Send {
-    /// Whether a watch goes on where the last one ended. If not, each begins with a list.
+    /// Whether a watch resumes where the last one ended. If not, every watch starts with a list.
     const RESUMES: bool = true;
     /// Whether a watch that failed, or ended before its timeout, is followed by a list. The server's etcd may have been
     /// restored meanwhile, and kube-apiserver accepts a watch from a revision in the future and then stays silent.
     const RELISTS_AFTER_INTERRUPTION: bool = false;
 
     fn take(&mut self, event: Event<T>) -> impl Future<Output = ()> + Send;
-    /// The other side does not answer, or refuses. Called once per try.
+    /// Handles a failed list or watch. It is called once per attempt.
     fn trouble(&mut self, failure: &Failure);
 }
 
@@ -92,7 +92,7 @@ struct Line<'a> {
     object: &'a RawValue,
 }
 
-/// Follows for ever. Ends only with the task.
+/// Lists and watches, with retries, until the task is aborted.
 pub async fn follow<T: DeserializeOwned + Send>(
     client: kube::Client,
     target: Target,
@@ -108,7 +108,7 @@ pub async fn follow<T: DeserializeOwned + Send>(
     loop {
         let started = Instant::now();
         match follower.run(&mut sink).await {
-            // A watch that ended in its time is opened again at once.
+            // A watch that ended normally is restarted at once, unless it ended immediately.
             Ok(()) if started.elapsed() > RETRY_FIRST => backoff.reset(),
             Ok(()) => tokio::time::sleep(backoff.wait()).await,
             Err(failure) => {
@@ -116,12 +116,12 @@ pub async fn follow<T: DeserializeOwned + Send>(
                     follower.version = None;
                 }
                 sink.trouble(&failure);
-                // One that held for a while counts as having worked.
+                // A watch that lasted longer than the maximum backoff counts as a success.
                 if started.elapsed() > RETRY_MOST {
                     backoff.reset();
                 }
                 let wait = backoff.wait();
-                tracing::debug!(path = follower.target.path, error = %failure, retry_in = ?wait, "watch ended");
+                tracing::debug!(path = follower.target.path, error = %failure, retry_in = ?wait, "failed to list or watch, retrying");
                 tokio::time::sleep(wait).await;
             }
         }
@@ -132,12 +132,12 @@ pub async fn follow<T: DeserializeOwned + Send>(
 struct Follower {
     client: kube::Client,
     target: Target,
-    /// Where to go on; `None`: list first.
+    /// The resourceVersion to resume from, or `None` if a list is needed.
     version: Option<String>,
 }
 
 impl Follower {
-    /// Lists if need be, then watches until the watch ends.
+    /// Lists if necessary, then watches until the watch ends.
     async fn run<T: DeserializeOwned + Send, S: Sink<T>>(
         &mut self,
         sink: &mut S,
@@ -188,7 +188,7 @@ impl Follower {
         Err(refusal(code, &text, "Unknown"))
     }
 
-    /// All pages. Returns the version of the list.
+    /// Lists all pages, and returns the list's resourceVersion.
     async fn list<T: DeserializeOwned + Send>(
         &self,
         sink: &mut impl Sink<T>,
@@ -212,7 +212,7 @@ impl Follower {
             }
         }
         Err(Failure::Garbled(format!(
-            "a list of more than {MOST_PAGES} pages"
+            "the list has more than {MOST_PAGES} pages"
         )))
     }
 
@@ -246,7 +246,7 @@ impl Follower {
             .await?;
         let mut lines = Lines::new(LARGEST);
         let mut body = http_body_util::BodyDataStream::new(answer.into_body());
-        // The server ends the watch; should it forget, we do.
+        // The server should end the watch. This deadline covers a server that does not.
         let end = Instant::now() + Duration::from_secs(seconds + 30);
         while let Some(bytes) = match tokio::time::timeout_at(end, body.next()).await {
             Ok(bytes) => bytes,
@@ -275,7 +275,7 @@ impl Follower {
                 let status: kube::core::Status = decode(object.get().as_bytes())?;
                 return Err(Failure::Refused(Box::new(status)));
             }
-            // A bookmark moves on only the version.
+            // A bookmark only advances the resourceVersion.
             _ => {
                 self.note(object)?;
                 return Ok(());
@@ -285,7 +285,7 @@ impl Follower {
         self.note(object)
     }
 
-    /// The next watch begins after this object.
+    /// Records the object's resourceVersion as the point from which the next watch resumes.
     fn note(&mut self, object: &RawValue) -> Result<(), Failure> {
         let envelope: Envelope = decode(object.get().as_bytes())?;
         if !envelope.metadata.resource_version.is_empty() {
@@ -295,7 +295,7 @@ impl Follower {
     }
 }
 
-/// For a value in a query.
+/// Percent-encodes a query value or a path segment.
 pub fn escape(text: &str) -> String {
     text.bytes()
         .map(|byte| {

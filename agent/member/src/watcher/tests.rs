@@ -1,4 +1,4 @@
-//! Lists and watches against a server in memory.
+//! Tests lists and watches against a scripted server.
 
 use std::{convert::Infallible, sync::Arc};
 
@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::*;
 
-/// Answers in turn; after the last one, never.
+/// A server that sends its responses in order, and then hangs.
 #[derive(Clone, Default)]
 struct Script {
     answers: Arc<Mutex<std::collections::VecDeque<(u16, String)>>>,
@@ -60,7 +60,7 @@ impl Sink<Value> for Record {
     }
 
     fn trouble(&mut self, failure: &Failure) {
-        self.0.lock().push(format!("trouble {:?}", failure.code()));
+        self.0.lock().push(format!("error {:?}", failure.code()));
     }
 }
 
@@ -108,7 +108,7 @@ async fn lists_in_pages_watches_on_and_lists_again_when_it_must() {
         selector: "labelSelector=x".to_owned(),
     };
     let following = follow(script.client(), target, Metrics::default(), record.clone());
-    // The script ends in an answer that never comes; time is paused, so this is no wait.
+    // The script ends with a request that hangs. Time is paused, so the timeout takes no real time.
     let ended = tokio::time::timeout(Duration::from_secs(12), following).await;
     assert!(ended.is_err());
     assert_eq!(
@@ -121,8 +121,8 @@ async fn lists_in_pages_watches_on_and_lists_again_when_it_must() {
             "synced",
             "changed d",
             "deleted a",
-            "trouble Some(503)",
-            "trouble Some(410)",
+            "error Some(503)",
+            "error Some(410)",
             "restart",
             "listed b",
             "synced",
@@ -158,12 +158,12 @@ async fn a_list_that_breaks_off_is_not_synced() {
     let _ = tokio::time::timeout(Duration::from_secs(5), following).await;
     let record = record.0.lock().clone();
     assert_eq!(record[0], "restart");
-    assert!(record.contains(&"trouble None".to_owned()), "{record:?}");
+    assert!(record.contains(&"error None".to_owned()), "{record:?}");
     assert_eq!(record.iter().filter(|step| *step == "synced").count(), 1);
     assert_eq!(record.last().map(String::as_str), Some("synced"));
 }
 
-/// The steps that these answers come to.
+/// Returns the events that the watcher emits for these responses.
 async fn followed(answers: Vec<(u16, String)>) -> Vec<String> {
     let script = Script::default();
     script.answers.lock().extend(answers);
@@ -180,7 +180,7 @@ async fn followed(answers: Vec<(u16, String)>) -> Vec<String> {
 #[tokio::test(start_paused = true)]
 async fn a_list_that_always_continues_is_given_up() {
     let steps = followed(vec![list(&[], "5", "more"); MOST_PAGES]).await;
-    assert_eq!(steps, ["restart", "trouble None", "restart"]);
+    assert_eq!(steps, ["restart", "error None", "restart"]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -27,7 +27,7 @@ fn paths_are_joined_to_the_servers() {
     }
 }
 
-/// Tells its port; a watch tells it too, and goes on. Everything ends with the handle.
+/// Starts a server that responds with its port, and keeps watch responses open. Dropping the handle stops it.
 async fn serve(address: SocketAddr) -> (SocketAddr, AbortOnDropHandle<()>) {
     let listener = TcpListener::bind(address).await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -58,7 +58,7 @@ async fn send(channel: &Channel, path: &str) -> Result<Response<Ending>, tower::
     let answer = channel.clone().call(request);
     tokio::time::timeout(DEADLINE, answer)
         .await
-        .expect("an answer")
+        .expect("a response before the timeout")
 }
 
 async fn ask(channel: &Channel) -> String {
@@ -92,7 +92,7 @@ async fn requests_go_elsewhere_while_a_server_is_away_and_come_back_with_their_w
     assert_eq!(ask(&channel).await, near.port().to_string());
 
     drop(first);
-    // One that was under way may fail with the connection; the next one does not.
+    // A request may fail together with the connection, but the next one must succeed.
     let _ = send(&channel, "/").await;
     assert_eq!(ask(&channel).await, far.port().to_string());
     let watch = send(&channel, "/?watch=true").await.unwrap();
@@ -102,7 +102,7 @@ async fn requests_go_elsewhere_while_a_server_is_away_and_come_back_with_their_w
     let watched = tokio::time::timeout(DEADLINE, watch.into_body().collect());
     let watched = watched
         .await
-        .expect("the watch ends when the agent goes back");
+        .expect("the watch ends when the agent fails back");
     assert_eq!(watched.unwrap().to_bytes(), far.port().to_string());
     assert_eq!(ask(&channel).await, near.port().to_string());
 }
@@ -125,6 +125,6 @@ async fn a_request_fails_when_nobody_can_be_reached() {
     let error = send(&channel(near, far), "/")
         .await
         .err()
-        .expect("no answer");
+        .expect("the request must fail");
     assert!(error.to_string().contains("refused"), "{error}");
 }
