@@ -1,4 +1,4 @@
-//! A throwaway certificate authority, and certificates signed by an authority of which the files are at hand.
+//! Test CAs, either generated or loaded from PEM, and the certificates and TLS configurations that tests need.
 
 use std::net::IpAddr;
 
@@ -8,7 +8,7 @@ use rcgen::{
 };
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 
-/// An authority that can sign.
+/// A CA with its signing key.
 pub struct Authority {
     certificate: String,
     issuer: Issuer<'static, KeyPair>,
@@ -21,7 +21,7 @@ pub struct Identity {
     pub key: String,
 }
 
-/// How long a certificate is good, from now; negative for one that has expired.
+/// The validity period of a certificate, as offsets from now. Negative offsets are in the past.
 #[derive(Clone, Copy, Debug)]
 pub struct Validity {
     pub from: jiff::SignedDuration,
@@ -29,12 +29,12 @@ pub struct Validity {
 }
 
 impl Validity {
-    /// From an hour ago for a day.
+    /// Valid from an hour ago until a day from now.
     pub const DAY: Self = Self {
         from: jiff::SignedDuration::from_hours(-1),
         until: jiff::SignedDuration::from_hours(24),
     };
-    /// Over since an hour ago.
+    /// Expired an hour ago.
     pub const OVER: Self = Self {
         from: jiff::SignedDuration::from_hours(-2),
         until: jiff::SignedDuration::from_hours(-1),
@@ -42,7 +42,7 @@ impl Validity {
 }
 
 impl Authority {
-    /// A new one of this name.
+    /// Generates a self-signed CA with the common name `name`.
     pub fn new(name: &str) -> Result<Self, rcgen::Error> {
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::default();
@@ -60,7 +60,7 @@ impl Authority {
         })
     }
 
-    /// That of the PEM texts of a certificate and its key.
+    /// Loads a CA from its PEM certificate and key.
     pub fn from_pem(certificate: &str, key: &str) -> Result<Self, rcgen::Error> {
         let issuer = Issuer::from_ca_cert_pem(certificate, KeyPair::from_pem(key)?)?;
         Ok(Self {
@@ -69,12 +69,12 @@ impl Authority {
         })
     }
 
-    /// PEM.
+    /// Returns the CA certificate as PEM.
     pub fn certificate(&self) -> &str {
         &self.certificate
     }
 
-    /// A certificate for a server at these addresses.
+    /// Issues a serving certificate for `localhost` and these addresses.
     pub fn server(&self, addresses: &[IpAddr]) -> Result<Identity, rcgen::Error> {
         let mut params = CertificateParams::new(vec!["localhost".to_owned()])?;
         params
@@ -84,7 +84,7 @@ impl Authority {
         self.sign(params, "server", &[], Validity::DAY, &KeyPair::generate()?)
     }
 
-    /// A client certificate: `name` is the user, `groups` are its groups.
+    /// Issues a client certificate for the user `name` in the first of `groups`.
     pub fn client(
         &self,
         name: &str,
@@ -94,7 +94,7 @@ impl Authority {
         self.client_with(name, groups, validity, &KeyPair::generate()?)
     }
 
-    /// The same over a key that is there: making many identities costs a signature each.
+    /// Issues a client certificate for an existing key, so that each of many identities costs only a signature.
     pub fn client_with(
         &self,
         name: &str,
@@ -137,7 +137,7 @@ impl Authority {
 }
 
 impl Identity {
-    /// For rustls. Fails on PEM that is not ours.
+    /// Parses the certificate chain and the key for rustls. Fails on invalid PEM.
     pub fn parts(
         &self,
     ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), rustls::Error> {
@@ -154,7 +154,7 @@ impl Identity {
 
 fn distinguished(name: &str, groups: &[&str]) -> DistinguishedName {
     let mut subject = DistinguishedName::new();
-    // rcgen keeps one value per type: one group is what agents and administrators have.
+    // rcgen stores one value per attribute type. That suffices, because agents and administrators have one group.
     if let Some(group) = groups.first() {
         subject.push(DnType::OrganizationName, *group);
     }
@@ -162,7 +162,7 @@ fn distinguished(name: &str, groups: &[&str]) -> DistinguishedName {
     subject
 }
 
-/// A client's TLS configuration: trusts `authority` (PEM), shows `identity` if given, and offers `protocols`.
+/// Builds a TLS client configuration that trusts the CA `authority` (PEM), presents `identity` if given, and offers `protocols`.
 pub fn client_config(
     authority: &str,
     identity: Option<&Identity>,
@@ -191,7 +191,7 @@ pub fn client_config(
     Ok(config)
 }
 
-/// A server's TLS configuration without client certificates.
+/// Builds a TLS server configuration without client authentication.
 pub fn server_config(identity: &Identity) -> Result<rustls::ServerConfig, rustls::Error> {
     let (chain, key) = identity.parts()?;
     let mut config = rustls::ServerConfig::builder_with_provider(
@@ -204,7 +204,7 @@ pub fn server_config(identity: &Identity) -> Result<rustls::ServerConfig, rustls
     Ok(config)
 }
 
-/// A certificate signing request as `spec.request` carries it: PEM in base64.
+/// Builds a certificate signing request in the encoding of `spec.request`: base64 of PEM.
 pub fn request(common_name: &str, organization: &str) -> Result<String, rcgen::Error> {
     use base64::{Engine, prelude::BASE64_STANDARD};
     let mut params = CertificateParams::default();

@@ -1,18 +1,18 @@
-//! Whether what concurrent clients saw of one register is linearizable: every call took effect at one moment between its begin
-//! and its end. The search is Wing and Gong's with Lowe's memory of what was tried; an object of the API is a register of its
-//! own, so that each history stays short.
+//! Linearizability checker for one register: each call must appear to take effect at one instant between its start and its
+//! end. It uses Wing and Gong's search with Lowe's memoization. Each API object is checked as a separate register, which
+//! keeps the histories short.
 
 use std::{cmp::Reverse, collections::HashSet, fmt};
 
-/// What a client asked for. Values are written once each, so that a value tells the write that it comes from.
+/// A client's request. Each value is written only once, so a value identifies its write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Call {
     Read,
-    /// Only where there is nothing.
+    /// Succeeds only if the register is empty.
     Create(u64),
-    /// Only where there is something.
+    /// Succeeds only if the register has a value.
     Put(u64),
-    /// Only where this still stands.
+    /// Compare-and-swap: succeeds only if the register holds `from`.
     Swap {
         from: u64,
         to: u64,
@@ -20,25 +20,25 @@ pub enum Call {
     Delete,
 }
 
-/// What it was told.
+/// The response that the client received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Of a read.
+    /// The result of a read.
     Found(Option<u64>),
     Done,
-    /// The condition did not hold.
+    /// The precondition failed.
     Refused,
-    /// Nobody said: it may be done, or be done yet, or never.
+    /// No definite response: the call may have taken effect, may still take effect, or may never do so.
     Unknown,
 }
 
-/// What stands in a register.
+/// The register's value.
 type State = Option<u64>;
 
-/// An operation cannot have ended as it did.
+/// The operation's outcome is impossible in the given state.
 struct Impossible;
 
-/// One call of one client. Times are of one clock.
+/// One call of one client. All times come from the same clock.
 #[derive(Clone, Copy, Debug)]
 pub struct Operation {
     pub client: usize,
@@ -49,12 +49,12 @@ pub struct Operation {
 }
 
 impl Operation {
-    /// When it has had its effect, if ever it has one.
+    /// Returns the time by which the operation has taken effect, or `None` if its outcome is unknown.
     fn over(&self) -> Option<u64> {
         (self.outcome != Outcome::Unknown).then_some(self.ended)
     }
 
-    /// What it writes.
+    /// Returns the value that the operation writes.
     fn value(&self) -> Option<u64> {
         match self.call {
             Call::Create(value) | Call::Put(value) | Call::Swap { to: value, .. } => Some(value),
@@ -62,7 +62,7 @@ impl Operation {
         }
     }
 
-    /// What must have stood before it.
+    /// Returns the value that the register must have held before the operation.
     fn wants(&self) -> Option<u64> {
         match (self.call, self.outcome) {
             (_, Outcome::Found(found)) => found,
@@ -71,7 +71,7 @@ impl Operation {
         }
     }
 
-    /// What stands after it, where `state` stood before.
+    /// Applies the operation to `state`, and returns the next state.
     fn after(&self, state: State) -> Result<State, Impossible> {
         let (holds, next) = match self.call {
             Call::Read => (true, state),
@@ -105,7 +105,7 @@ impl fmt::Display for Operation {
     }
 }
 
-/// Operations that have been put in order, by their numbers.
+/// A bit set of the indexes of the operations that are already linearized.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Ordered(Box<[u64]>);
 
@@ -121,10 +121,10 @@ impl Ordered {
     }
 }
 
-/// Stands for every value that nobody asked for by name: one is as good as the other.
+/// Replaces every value that no operation observes. Such values are interchangeable.
 const UNNAMED: u64 = u64::MAX;
 
-/// Takes the names off values that no read found and no condition mentions.
+/// Replaces the values that no read returned and no swap compares with [`UNOBSERVED`].
 fn unname(history: &mut [Operation]) {
     let named: HashSet<u64> = history
         .iter()
@@ -144,7 +144,7 @@ fn unname(history: &mut [Operation]) {
     }
 }
 
-/// Whether there is an order that explains the history of a register that began empty.
+/// Returns whether the history of an initially empty register is linearizable.
 pub fn is_linearizable(history: &[Operation]) -> bool {
     let mut history = history.to_vec();
     history.sort_by_key(|operation| operation.begun);
@@ -154,20 +154,20 @@ pub fn is_linearizable(history: &[Operation]) -> bool {
     let mut open = vec![(nothing, None)];
     while let Some((ordered, state)) = open.pop() {
         let rest = || (0..history.len()).filter(|number| !ordered.has(*number));
-        // Whatever began later than this comes after the one that ended then.
+        // An operation that started after this time must follow the operation that ended at it.
         let Some(first_end) = rest().filter_map(|number| history[number].over()).min() else {
             return true;
         };
         let next = rest().take_while(|number| history[*number].begun <= first_end);
-        // Of calls that are the same, and that nobody knows to be done, the first one does for all.
+        // Among identical calls with an unknown outcome, trying the first one is enough.
         let mut same = HashSet::new();
         let next = next.filter(|number| {
             let operation = &history[*number];
             operation.over().is_some() || same.insert(operation.call)
         });
         let mut next: Vec<_> = next.collect();
-        // What nobody knows to be done is done only where something that follows wants it, or every such call would double the
-        // search. The last one is tried first.
+        // Try a call with an unknown outcome early only if a following operation needs its value. Otherwise each such call
+        // would double the search. The last candidate in this order is tried first.
         let wanted: HashSet<u64> = next
             .iter()
             .filter(|number| history[**number].over().is_some())
@@ -208,7 +208,7 @@ mod tests {
         }
     }
 
-    /// Call, outcome, begin and end.
+    /// Call, outcome, start time and end time.
     type Calls<'a> = &'a [(Call, Outcome, u64, u64)];
 
     #[test]
@@ -261,7 +261,7 @@ mod tests {
                 ],
             ),
             (
-                "refused without a reason",
+                "rejected although the precondition held",
                 false,
                 &[(Create(1), Done, 0, 1), (swap(1, 2), Refused, 2, 3)],
             ),
@@ -296,7 +296,7 @@ mod tests {
                 ],
             ),
             (
-                "deleted for some",
+                "updated after deletion",
                 false,
                 &[
                     (Create(1), Done, 0, 1),
@@ -314,7 +314,7 @@ mod tests {
         }
     }
 
-    /// Regression: the search took for ever after long faults.
+    /// The search must stay fast with the many unknown outcomes that a long fault causes.
     #[test]
     fn what_is_unknown_does_not_multiply_the_search() {
         let mut history = vec![operation(Call::Create(1), Outcome::Done, 0, 1)];
@@ -327,7 +327,7 @@ mod tests {
         assert!(is_linearizable(&history));
     }
 
-    /// Regression: so it did when nobody read what was written during them.
+    /// The search must also stay fast if no client reads the values that were written during the fault.
     #[test]
     fn what_is_unknown_and_never_read_does_not_multiply_it_either() {
         let mut history = vec![operation(Call::Create(1), Outcome::Done, 0, 1)];
@@ -346,7 +346,7 @@ mod tests {
         assert!(!is_linearizable(&history));
     }
 
-    /// Calls of which each has its effect at 10 times its number, with a begin before and an end after that.
+    /// Generates valid histories, in which call N takes effect at time 1000 + 10 N, between its start and its end.
     fn histories() -> impl Strategy<Value = Vec<Operation>> {
         let step = (0..5_u8, 0..25_u64, 0..25_u64, any::<bool>());
         prop::collection::vec(step, 1..50).prop_map(|steps| {
@@ -377,7 +377,7 @@ mod tests {
     }
 
     proptest! {
-        /// What happened in an order is explained, and not any more when a read tells of what never was.
+        /// A valid history is accepted, and is rejected after adding a read of a value that was never written.
         #[test]
         fn a_real_register_is_linearizable(history in histories(), at in any::<prop::sample::Index>()) {
             prop_assert!(is_linearizable(&history));

@@ -5,12 +5,12 @@ use serde_json::{Value, json};
 
 use crate::ca::Identity;
 
-/// One cluster, one user with a token, one context; all of this name.
+/// Builds a kubeconfig with one cluster, one user with a token, and one context, all called `name`.
 pub fn with_token(name: &str, server: &str, authority: &str, token: &str) -> String {
     write(name, server, authority, &json!({"token": token}))
 }
 
-/// The same with a client certificate.
+/// Builds a kubeconfig like [`with_token`], but with a client certificate.
 pub fn with_certificate(name: &str, server: &str, authority: &str, identity: &Identity) -> String {
     let encode = |text: &str| BASE64_STANDARD.encode(text);
     let user = json!({
@@ -29,7 +29,7 @@ fn write(name: &str, server: &str, authority: &str, user: &Value) -> String {
     format!("{config:#}\n")
 }
 
-/// The authority (PEM) and the client certificate of a kubeconfig with one cluster and one user.
+/// Reads the CA certificate (PEM) and the client identity from a kubeconfig with one cluster and one user.
 pub fn read_with_certificate(
     path: &std::path::Path,
 ) -> Result<(String, Identity), Box<dyn std::error::Error>> {

@@ -1,15 +1,15 @@
-//! What Evenkeel is tried with: simulated member clusters and fleets, and a harness that runs the two programs.
+//! Test support for Evenkeel: simulated member clusters, agents and clouds, and a harness that runs the two programs.
 //!
 //! - [`member`]: simulated member clusters
 //! - [`harness`]: starts control planes, agents, members and kubectl for end-to-end tests, and cleans up
-//! - [`fleet`]: thousands of agents' wire behaviour from one process, and other load
-//! - [`targets`]: how a load run ends
-//! - [`history`]: whether what concurrent clients saw of one object can be explained by an order
-//! - [`fuzz`]: what must hold of every parser that faces the network
-//! - [`cloud`]: a cloud that hosted clusters can live in, for tests and the demo
-//! - [`real`]: real clusters, and what they lack for tests
-//! - [`wire`], [`watch`]: a light client, and its watches
-//! - [`ca`], [`kubeconfig`]: certificates and files for both
+//! - [`fleet`]: thousands of simulated agents in one process, and load measurements
+//! - [`targets`]: performance targets, and the exit code of a load program
+//! - [`history`]: a linearizability checker
+//! - [`fuzz`]: properties of every parser that handles network input
+//! - [`cloud`]: simulated AKS, EKS and GKE APIs, for tests and the demo
+//! - [`real`]: real Kubernetes control planes with a fake kubelet
+//! - [`wire`], [`watch`]: a minimal HTTP client, and watches over it
+//! - [`ca`], [`kubeconfig`]: test certificates and kubeconfig files
 
 pub mod ca;
 pub mod clock;

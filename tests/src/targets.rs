@@ -1,20 +1,20 @@
-//! How a load run ends.
+//! Performance targets, and the exit code of a load program. The measured results are in docs/benchmarks.md.
 
 use std::process::ExitCode;
 
-/// Bars that were missed, one line each.
+/// The targets that were missed, one line each.
 pub type Missed = Vec<String>;
-/// Why there is nothing to hold against the bars.
+/// An error that prevented the measurement.
 pub type Failed = Box<dyn std::error::Error + Send + Sync>;
 
-/// Notes a bar that was missed, in milliseconds.
+/// Records a missed target if `measured` exceeds `target`. Both are in milliseconds.
 pub fn hold(missed: &mut Missed, what: &str, measured: f64, bar: f64) {
     if measured > bar {
-        missed.push(format!("{what}: {measured:.0} ms, the bar {bar:.0} ms"));
+        missed.push(format!("{what}: {measured:.0} ms, target {bar:.0} ms"));
     }
 }
 
-/// Tells what went wrong, if anything did: the exit code is 1 then.
+/// Prints the error or the missed targets. Returns exit code 1 if there are any.
 pub fn conclude(program: &str, outcome: Result<Missed, Failed>) -> ExitCode {
     match outcome {
         Ok(missed) => {

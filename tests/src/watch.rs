@@ -1,4 +1,4 @@
-//! A watch over the wire, event by event.
+//! Reads a watch over HTTP, event by event.
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
@@ -8,14 +8,14 @@ use serde_json::Value;
 
 use crate::wire::{Connection, WireError};
 
-/// Events as they come. The connection that it was opened on has to live as long.
+/// An open watch stream. The connection that it was opened on must outlive it.
 pub struct Watch {
     body: Incoming,
     pending: Vec<u8>,
 }
 
 impl Watch {
-    /// Opens a watch; `path` without `watch=true`, with or without a query.
+    /// Opens a watch. `path` may have a query, but must not contain `watch=true`.
     pub async fn open(connection: &mut Connection, path: &str) -> Result<Self, WireError> {
         let joint = if path.contains('?') { '&' } else { '?' };
         let path = format!("{path}{joint}watch=true");
@@ -31,7 +31,7 @@ impl Watch {
         })
     }
 
-    /// The next event, `{"type": …, "object": …}`; `None`: the watch has ended. Nothing is lost when the future is dropped.
+    /// Returns the next event, `{"type": …, "object": …}`, or `None` when the watch has ended. This method is cancel safe.
     pub async fn next(&mut self) -> Result<Option<Value>, WireError> {
         loop {
             if let Some(end) = self.pending.iter().position(|byte| *byte == b'\n') {

@@ -1,4 +1,4 @@
-//! A light HTTP client over TLS: one connection, JSON in and out, latencies not blurred by a pool.
+//! A minimal JSON client over TLS. It uses a single connection, so that no pool distorts latency measurements.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -14,30 +14,30 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_util::task::AbortOnDropHandle;
 
-/// As agents do: a connection that is silent for so long is pinged, and ends when that has no answer for as long.
+/// HTTP/2 keep-alive interval and timeout, as in the agent.
 const PING: Duration = Duration::from_secs(10);
-/// Flow-control windows, in bytes: one that holds a server back soon, and that of a stream of Kubernetes' own client.
+/// Flow-control windows in bytes: a small one that applies backpressure early, and the stream window of client-go.
 const NARROW: u32 = 64 << 10;
 const WIDE: u32 = 4 << 20;
 
-/// Why a request has no answer.
+/// A failed request.
 #[derive(Debug, thiserror::Error)]
 pub enum WireError {
-    #[error("cannot connect: {0}")]
+    #[error("failed to connect: {0}")]
     Connect(#[from] std::io::Error),
     #[error(transparent)]
     Http(#[from] hyper::Error),
-    #[error("cannot make the request: {0}")]
+    #[error("failed to build the request: {0}")]
     Request(#[from] http::Error),
-    #[error("no answer within {0:?}")]
+    #[error("no response within {0:?}")]
     Deadline(Duration),
-    #[error("refused: {0}")]
+    #[error("request rejected: {0}")]
     Refused(StatusCode),
-    #[error("the answer is not JSON: {0}")]
+    #[error("the response is not JSON: {0}")]
     Json(#[from] serde_json::Error),
 }
 
-/// An answer.
+/// A complete HTTP response.
 #[derive(Clone, Debug)]
 pub struct Answer {
     pub code: StatusCode,
@@ -55,14 +55,14 @@ impl Answer {
     }
 }
 
-/// Where and how to connect.
+/// A server address with the TLS settings and credentials to connect to it.
 #[derive(Clone)]
 pub struct Endpoint {
     pub address: SocketAddr,
     pub tls: Arc<rustls::ClientConfig>,
     /// Sent as `Authorization: Bearer`.
     pub bearer: Option<String>,
-    /// For connecting, and again for each answer.
+    /// Timeout for connecting, and separately for each response.
     pub deadline: Duration,
 }
 
@@ -71,7 +71,7 @@ enum Sender {
     Two(http2::SendRequest<Full<Bytes>>),
 }
 
-/// One connection. Ends when dropped.
+/// One connection. It closes when it is dropped.
 pub struct Connection {
     sender: Sender,
     authority: String,
@@ -81,12 +81,12 @@ pub struct Connection {
 }
 
 impl Endpoint {
-    /// Connects; HTTP/2 when both sides offer it.
+    /// Connects, using HTTP/2 if both sides offer it.
     pub async fn connect(&self) -> Result<Connection, WireError> {
         self.connect_with(NARROW).await
     }
 
-    /// The same for whom much is sent to.
+    /// Connects with a large flow-control window, for clients that receive a lot of data.
     pub async fn connect_wide(&self) -> Result<Connection, WireError> {
         self.connect_with(WIDE).await
     }
@@ -107,7 +107,7 @@ impl Endpoint {
         let two = stream.get_ref().1.alpn_protocol() == Some(b"h2");
         let io = TokioIo::new(stream);
         let (sender, driver) = if two {
-            // Buffers as small as the traffic: a fleet's worth of these lives in one process.
+            // Keep the buffers small, because one process holds the connections of a whole fleet.
             let (sender, connection) = http2::Builder::new(TokioExecutor::new())
                 .timer(TokioTimer::new())
                 .keep_alive_interval(PING)
@@ -140,7 +140,7 @@ impl Endpoint {
         })
     }
 
-    /// One request on a connection of its own.
+    /// Sends one request on a new connection.
     pub async fn once(
         &self,
         method: Method,
@@ -164,8 +164,8 @@ fn encode(body: &impl Serialize) -> Bytes {
 }
 
 impl Connection {
-    /// The same connection once more, for requests beside those of this one and with a deadline of their own. `None`: it is
-    /// not HTTP/2.
+    /// Returns another handle to this connection, for concurrent requests with their own deadline. Returns `None` unless the
+    /// connection uses HTTP/2.
     pub fn share(&self, deadline: Duration) -> Option<Self> {
         let Sender::Two(sender) = &self.sender else {
             return None;
@@ -193,7 +193,7 @@ impl Connection {
             .await
     }
 
-    /// A merge patch.
+    /// Sends a JSON merge patch.
     pub async fn patch(
         &mut self,
         path: &str,
@@ -208,7 +208,7 @@ impl Connection {
         .await
     }
 
-    /// A request, and its whole answer within the deadline.
+    /// Sends a request, and reads the whole response within the deadline.
     pub async fn send(
         &mut self,
         method: Method,
@@ -232,7 +232,7 @@ impl Connection {
             .map_err(|_| WireError::Deadline(deadline))?
     }
 
-    /// A request whose answer begins within the deadline and is read as it comes: a watch.
+    /// Sends a request and returns the streaming response, as for a watch. The deadline applies only to the response headers.
     pub async fn open(
         &mut self,
         method: Method,

@@ -1,4 +1,4 @@
-//! A request and its answer.
+//! Requests to the simulated cloud, and its responses.
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, Response, request::Parts};
@@ -6,22 +6,22 @@ use http_body_util::Full;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
-/// A request, taken apart.
+/// A parsed request.
 pub(super) struct Call {
     pub method: Method,
     /// The path as it was sent.
     pub path: String,
-    /// The same with its query.
+    /// The path with its query.
     pub target: String,
-    /// The path's parts, decoded.
+    /// The decoded path segments.
     pub parts: Vec<String>,
-    /// The query's pairs, decoded.
+    /// The decoded query parameters.
     pub query: Vec<(String, String)>,
     pub headers: HeaderMap,
     pub body: Bytes,
 }
 
-/// Whose API a request is for.
+/// The cloud provider whose API a request addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Whose {
     Amazon,
@@ -30,7 +30,7 @@ pub(super) enum Whose {
 }
 
 impl Call {
-    /// By its path: no two of the three begin alike.
+    /// Determines the provider from the path. The three APIs have no path prefix in common.
     pub fn whose(&self) -> Whose {
         let parts = self.parts.iter().map(String::as_str).collect::<Vec<_>>();
         match parts[..] {
@@ -58,17 +58,17 @@ impl Call {
         }
     }
 
-    /// The body; null when it is none, or no JSON.
+    /// Parses the body as JSON. Returns null if it is empty or invalid.
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_default()
     }
 
-    /// The body's pairs, where it is a form.
+    /// Parses the body as a form.
     pub fn form(&self) -> Vec<(String, String)> {
         pairs(&String::from_utf8_lossy(&self.body))
     }
 
-    /// What is asked of a query API of AWS; empty elsewhere.
+    /// Returns the `Action` of an AWS query API request, or an empty string for other requests.
     pub fn action(&self) -> String {
         let form = if self.path == "/" {
             self.form()
@@ -84,14 +84,14 @@ impl Call {
         value.unwrap_or_default()
     }
 
-    /// The first value of this name in the query.
+    /// Returns the first value of a query parameter.
     pub fn asked(&self, name: &str) -> Option<&str> {
         let mut found = self.query.iter().filter(|(key, _)| key == name);
         found.next().map(|(_, value)| value.as_str())
     }
 }
 
-/// Pairs of a query or a form, decoded.
+/// Decodes the name-value pairs of a query or a form.
 pub(super) fn pairs(text: &str) -> Vec<(String, String)> {
     let pairs = text.split('&').filter(|pair| !pair.is_empty());
     pairs
@@ -106,7 +106,7 @@ fn decoded(text: &str) -> String {
     percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
-/// An answer. In a `Result`, the bad ones are errors.
+/// A response of the simulated cloud.
 #[derive(Debug)]
 pub(super) struct Answer {
     pub status: u16,
@@ -114,7 +114,7 @@ pub(super) struct Answer {
     pub body: String,
 }
 
-/// What became of a request.
+/// A success response or an error response.
 pub(super) type Outcome = Result<Answer, Answer>;
 
 impl Answer {
@@ -122,7 +122,7 @@ impl Answer {
         Self::of(200, body)
     }
 
-    /// A document with a status; null is no body.
+    /// Builds a JSON response. A null `body` gives an empty body.
     pub fn of(status: u16, body: &Value) -> Self {
         let body = match body {
             Value::Null => String::new(),
@@ -143,14 +143,14 @@ impl Answer {
         }
     }
 
-    /// As AWS' REST services refuse: the code in a header.
+    /// Builds an error in the format of AWS REST services, with the code in a header.
     pub fn error(status: u16, code: &str, message: &str) -> Self {
         let mut answer = Self::of(status, &json!({"message": message}));
         answer.headers.push(("x-amzn-errortype", code.into()));
         answer
     }
 
-    /// A refusal in the way of one of the three.
+    /// Builds an error in the format of the given provider.
     pub fn refusal(whose: Whose, status: u16, code: &str, message: &str) -> Self {
         let body = match whose {
             Whose::Amazon => return Self::error(status, code, message),
@@ -168,9 +168,11 @@ impl Answer {
             response = response.header(*name, value);
         }
         let response = response.body(Full::from(self.body));
-        // A fault may ask for a status or a header that is none.
+        // An injected fault may specify an invalid status or header.
         response.unwrap_or_else(|_| {
-            let mut wrong = Response::new(Full::from("the fault is not one of HTTP"));
+            let mut wrong = Response::new(Full::from(
+                "the injected fault has an invalid HTTP status or header",
+            ));
             *wrong.status_mut() = http::StatusCode::INTERNAL_SERVER_ERROR;
             wrong
         })

@@ -1,13 +1,13 @@
-//! The console: what people do in the clouds' own pages, and what tests want to know.
+//! The console API: out-of-band changes, as users make them in a provider's web console, and inspection for tests.
 //!
 //! | request | what it does |
 //! |---|---|
-//! | `GET /console/log` | all requests so far |
-//! | `GET /console/clusters/NAME` | the whole state of a cluster, in whichever cloud it is |
-//! | `POST /console/clusters/NAME` | an [`Edit`] |
-//! | `POST /console/clusters/NAME/finish` | what runs on it is over |
-//! | `POST /console/faults` | a [`super::Fault`] for the next requests |
-//! | `POST /console/google-keys/EMAIL` | a new key of a service account |
+//! | `GET /console/log` | returns all requests so far |
+//! | `GET /console/clusters/NAME` | returns the full state of a cluster, at any provider |
+//! | `POST /console/clusters/NAME` | applies an [`Edit`] |
+//! | `POST /console/clusters/NAME/finish` | completes the cluster's running operations |
+//! | `POST /console/faults` | injects a [`super::Fault`] into the next matching requests |
+//! | `POST /console/google-keys/EMAIL` | creates a service account key |
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -21,15 +21,15 @@ use super::{
     call::{Answer, Call, Outcome},
 };
 
-/// What somebody does to a cluster in its cloud's pages.
+/// An out-of-band change to a cluster, as made in the provider's web console.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Edit {
-    /// The pool or node group whose document it is about; `None`: the cluster's.
+    /// The node pool or node group to edit, or `None` for the cluster.
     pub pool: Option<String>,
-    /// JSON pointers into the document with what they become; null takes a member away.
+    /// New values by JSON pointer. A null removes the field.
     pub set: BTreeMap<String, Value>,
-    /// For how long others see it running.
+    /// How long clients see the edit as a running operation.
     pub seconds: u64,
 }
 
@@ -100,8 +100,8 @@ pub(super) fn answer(call: &Call, world: &mut World, now: Timestamp) -> Outcome 
         (&Method::POST, ["google-keys", email]) => {
             let key = world.gke.accounts.key(email);
             key.map(|key| Answer::json(&key))
-                .ok_or_else(|| Answer::error(500, "Internal", "no key can be made"))
+                .ok_or_else(|| Answer::error(500, "Internal", "failed to generate a key"))
         }
-        _ => Err(none("no such page")),
+        _ => Err(none("no such console endpoint")),
     }
 }

@@ -1,8 +1,8 @@
-//! Members of documents by their JSON pointers.
+//! Helpers that read and edit JSON documents.
 
 use serde_json::{Value, json};
 
-/// Sets the member at a JSON pointer, making objects on the way; null takes it away. Lists keep their length.
+/// Sets the field at a JSON pointer, and creates missing parent objects. A null removes the field. Arrays keep their length.
 pub(super) fn set(document: &mut Value, place: &str, value: &Value) {
     let mut at = document;
     let mut parts = place
@@ -34,12 +34,12 @@ pub(super) fn set(document: &mut Value, place: &str, value: &Value) {
     *at = value.clone();
 }
 
-/// A part of a JSON pointer.
+/// Escapes one segment of a JSON pointer.
 pub(super) fn escaped(part: &str) -> String {
     part.replace('~', "~0").replace('/', "~1")
 }
 
-/// A value, or what its absence means.
+/// Returns `value`, or `absent` if it is null.
 pub(super) fn or(value: &Value, absent: impl Into<Value>) -> Value {
     if value.is_null() {
         absent.into()
@@ -48,17 +48,17 @@ pub(super) fn or(value: &Value, absent: impl Into<Value>) -> Value {
     }
 }
 
-/// A list's items; none when it is no list.
+/// Returns the items of an array, or none for any other value.
 pub(super) fn items(list: &Value) -> &[Value] {
     list.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
-/// The item of a list with this `name`.
+/// Finds the array item with this `name`.
 pub(super) fn named<'a>(list: &'a Value, name: &str) -> Option<&'a Value> {
     items(list).iter().find(|item| item["name"] == name)
 }
 
-/// The same, to change it.
+/// Finds the array item with this `name`, for modification.
 pub(super) fn named_mut<'a>(list: &'a mut Value, name: &str) -> Option<&'a mut Value> {
     let mut items = list.as_array_mut()?.iter_mut();
     items.find(|item| item["name"] == name)

@@ -1,4 +1,4 @@
-//! What goes wrong on demand.
+//! Fault injection for the simulated cloud.
 
 use std::time::Duration;
 
@@ -6,47 +6,47 @@ use serde::{Deserialize, Serialize};
 
 use super::call::{Answer, Call};
 
-/// How it goes wrong.
+/// The effect of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Kind {
-    /// It is answered with the fault's status and not carried out.
+    /// The request is rejected with the fault's status, and is not executed.
     Refused,
-    /// The connection ends before the request was heard.
+    /// The connection closes before the request is executed.
     Unheard,
-    /// It is carried out, and the connection ends without an answer.
+    /// The request is executed, and the connection closes without a response.
     Lost,
-    /// The answer takes the fault's seconds.
+    /// The request is delayed by the fault's `seconds`.
     Late,
-    /// It is taken, and what it starts ends badly.
+    /// The request is accepted, but the operation that it starts fails.
     Fails,
 }
 
-/// One fault, for the next requests of a kind.
+/// A fault for the next matching requests.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Fault {
-    /// How.
+    /// The effect of the fault.
     pub kind: Kind,
-    /// `POST`; empty: any.
+    /// The HTTP method to match, such as `POST`. Empty matches any.
     #[serde(default)]
     pub method: String,
-    /// A part of the path, or an action of a query API of AWS; empty: any.
+    /// A substring of the path, or the action of an AWS query API, to match. Empty matches any.
     #[serde(default)]
     pub path: String,
-    /// How many requests.
+    /// The number of requests to affect.
     #[serde(default = "one")]
     pub times: u32,
-    /// Of a refusal.
+    /// The HTTP status of a rejection.
     #[serde(default)]
     pub status: u16,
-    /// Of a refusal or failure: `ThrottlingException`.
+    /// The error code of a rejection or a failed operation, such as `ThrottlingException`.
     #[serde(default)]
     pub code: String,
-    /// Of a refusal or failure.
+    /// The error message of a rejection or a failed operation.
     #[serde(default)]
     pub message: String,
-    /// Of a refusal: `Retry-After`; of a late answer: how late.
+    /// The `Retry-After` of a rejection, or the delay of a late response.
     #[serde(default)]
     pub seconds: Option<u64>,
 }
@@ -60,7 +60,7 @@ impl Fault {
         Duration::from_secs(self.seconds.unwrap_or_default())
     }
 
-    /// In the way of whoever was asked.
+    /// Builds the rejection in the error format of the request's provider.
     pub(super) fn answer(&self, call: &Call) -> Answer {
         let mut answer = Answer::refusal(call.whose(), self.status, &self.code, &self.message);
         if let Some(seconds) = self.seconds {
@@ -70,7 +70,7 @@ impl Fault {
     }
 }
 
-/// Faults in the order in which they were asked for.
+/// The pending faults, in the order of their injection.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Faults(Vec<Fault>);
 
@@ -79,7 +79,7 @@ impl Faults {
         self.0.push(fault);
     }
 
-    /// The first that is meant for this request; it is used up by one.
+    /// Returns the first fault that matches the request, and decrements its remaining count.
     pub fn take(&mut self, call: &Call) -> Option<Fault> {
         let meant = |fault: &Fault| {
             (fault.method.is_empty() || call.method == *fault.method)

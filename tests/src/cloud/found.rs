@@ -1,4 +1,4 @@
-//! Clusters that were there before anybody looked.
+//! Seeds the simulated cloud with pre-existing clusters, for import tests.
 
 use std::time::Duration;
 
@@ -15,16 +15,16 @@ use super::{
     signature::Scope,
 };
 
-/// Why there is none.
+/// An error while seeding a cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum NotFounded {
-    /// The config is not one that a cluster can be made of.
+    /// The config does not describe a valid cluster.
     #[error(transparent)]
     Config(#[from] CloudError),
-    /// A name in it cannot be a part of a path.
+    /// A name in the config is not valid in a URL path.
     #[error(transparent)]
     Path(#[from] http::Error),
-    /// The cloud does not want it.
+    /// The simulated cloud rejected the request.
     #[error("{0}: {1}")]
     Refused(u16, String),
 }
@@ -36,7 +36,7 @@ impl From<Answer> for NotFounded {
 }
 
 impl Cloud {
-    /// Makes a cluster out of a config, at once, as if somebody had made it long ago.
+    /// Creates a cluster from `config` immediately, as if it had been created outside Evenkeel.
     pub fn found(&self, provider: Provider, config: &Value) -> Result<(), NotFounded> {
         let operation = Operation::CreateCluster {
             config: config.clone(),

@@ -1,8 +1,8 @@
-//! A cloud for tests and the demo: one program with the APIs of three clouds, states that take time, operations that exclude
-//! each other, preconditions, faults on demand, signatures and tokens checked, and a console to edit behind the loop's back.
+//! A simulated cloud for tests and the demo. It serves three providers' APIs with asynchronous, mutually exclusive operations,
+//! preconditions, signature and token checks, fault injection, and a console for out-of-band changes.
 //!
-//! It speaks EKS (with as much of STS and EC2 as its clients need), AKS with its authority, and GKE with its own, as the
-//! recordings of the real ones have them. One clock is everybody's, of states, signatures and tokens: a test moves it by hand.
+//! It implements EKS (with the parts of STS and EC2 that its clients need), AKS and GKE with their token endpoints, following
+//! recordings of the real services. Operations, signatures and tokens all use one clock, which a test can advance manually.
 
 mod aks;
 mod call;
@@ -43,23 +43,23 @@ pub use self::{
     fault::{Fault, Kind},
 };
 
-/// The largest body that is read, in bytes.
+/// The maximum size of a request body, in bytes.
 const LARGEST: usize = 1 << 20;
-/// Requests that are remembered.
+/// The maximum number of requests in the log.
 const REMEMBERED: usize = 10_000;
 
-/// How the cloud behaves.
+/// Configuration of the simulated cloud.
 #[derive(Clone)]
 pub struct Settings {
-    /// How long a cluster takes to be made or deleted, and an update of it to be done.
+    /// The duration of a cluster's creation, update or deletion.
     pub cluster: Duration,
-    /// The same for pools, node groups and add-ons.
+    /// The duration of an operation on a node pool, node group or add-on.
     pub group: Duration,
-    /// Names on one page of a list, however many are asked for.
+    /// The number of items per page of a list, regardless of the requested page size.
     pub page: usize,
-    /// AWS' secret access keys by their ids.
+    /// AWS secret access keys, by access key ID.
     pub keys: BTreeMap<String, String>,
-    /// The secrets of Azure's applications by their ids.
+    /// Azure client secrets, by client ID.
     pub applications: BTreeMap<String, String>,
     /// The wall clock.
     pub clock: Clock,
@@ -74,7 +74,7 @@ impl fmt::Debug for Settings {
     }
 }
 
-/// What a process is started with so that its clients ask this cloud and no other.
+/// Returns the environment variables that point a process's cloud clients at this simulator instead of the real providers.
 pub fn variables(address: SocketAddr) -> Vec<(String, String)> {
     let url = format!("http://{address}");
     let variables = [
@@ -91,7 +91,7 @@ pub fn variables(address: SocketAddr) -> Vec<(String, String)> {
         .collect()
 }
 
-/// The cloud. Clones are the same one.
+/// The simulated cloud. Clones share the same state.
 #[derive(Clone)]
 pub struct Cloud {
     settings: Arc<Settings>,
@@ -107,43 +107,43 @@ struct World {
     log: Vec<Logged>,
 }
 
-/// A request with what it is answered by.
+/// A request, with the settings and the time that its handler uses.
 #[derive(Clone, Copy)]
 struct Asked<'a> {
     call: &'a Call,
     settings: &'a Settings,
-    /// What it starts will not end well.
+    /// The fault that makes the request's operation fail.
     fails: Option<&'a Fault>,
     now: Timestamp,
 }
 
 impl Asked<'_> {
-    /// Code and words with which an operation that is begun now ends.
+    /// Returns the injected error code and message, if any, for an operation that this request starts.
     fn failure(&self) -> Option<(String, String)> {
         self.fails
             .map(|fault| (fault.code.clone(), fault.message.clone()))
     }
 }
 
-/// A request as it came, and what it was answered with.
+/// A logged request and its response status.
 #[derive(Clone, Debug, serde::Serialize)]
 pub struct Logged {
-    /// When it was answered.
+    /// The time of the response.
     pub at: Timestamp,
-    /// `POST`
+    /// The HTTP method.
     pub method: String,
-    /// With its query, as it was sent.
+    /// The path with its query, as it was sent.
     pub path: String,
-    /// What was asked of a query API of AWS (`DescribeSubnets`); empty elsewhere.
+    /// The action of an AWS query API request, such as `DescribeSubnets`. Empty for other requests.
     pub action: String,
-    /// The body; null when it was none, or no JSON.
+    /// The request body, or null if it was empty or not JSON.
     pub body: serde_json::Value,
-    /// The status, 0 when there was no answer.
+    /// The response status, or 0 if no response was sent.
     pub status: u16,
 }
 
 impl Cloud {
-    /// An empty cloud.
+    /// Creates an empty cloud.
     pub fn new(settings: Settings) -> Self {
         Self {
             settings: Arc::new(settings),
@@ -151,7 +151,7 @@ impl Cloud {
         }
     }
 
-    /// Another cloud, which is as this one is now, and which nobody asked anything yet; its clock is its own.
+    /// Returns an independent copy of the current state, with an empty request log and its own clock.
     #[must_use]
     pub fn copy(&self, clock: Clock) -> Self {
         let settings = Settings {
@@ -166,7 +166,7 @@ impl Cloud {
         }
     }
 
-    /// Serves connections until it is told to stop; then those that are open are closed.
+    /// Serves connections until `stop` is cancelled, and then closes the open ones.
     pub async fn serve(self, listener: TcpListener, stop: CancellationToken) {
         let tasks = TaskTracker::new();
         loop {
@@ -182,7 +182,7 @@ impl Cloud {
                     .timer(TokioTimer::new())
                     .serve_connection(TokioIo::new(stream), service);
                 tokio::select! {
-                    // A client that goes away, or an answer that is kept back on purpose.
+                    // An error means that the client disconnected, or that a fault dropped the response.
                     _ = served => {}
                     () = stop.cancelled() => {}
                 }
@@ -192,53 +192,53 @@ impl Cloud {
         tasks.wait().await;
     }
 
-    /// From now on, once: the next request that it is meant for goes wrong.
+    /// Injects a fault into the next matching requests.
     pub fn fault(&self, fault: Fault) {
         self.world.lock().faults.add(fault);
     }
 
-    /// Nothing goes wrong any more that was asked for.
+    /// Removes all pending faults.
     pub fn forgive(&self) {
         self.world.lock().faults = Faults::default();
     }
 
-    /// All requests to the clouds' APIs so far; those to the console are not among them.
+    /// Returns all requests to the providers' APIs so far. Console requests are not logged.
     pub fn log(&self) -> Vec<Logged> {
         self.world.lock().log.clone()
     }
 
-    /// The same, and from now on they are forgotten.
+    /// Returns the request log and clears it.
     pub fn take_log(&self) -> Vec<Logged> {
         std::mem::take(&mut self.world.lock().log)
     }
 
-    /// The whole state of a cluster; `None`: no cloud has one of this name.
+    /// Returns the full state of a cluster, or `None` if no provider has a cluster with this name.
     pub fn state(&self, name: &str) -> Option<serde_json::Value> {
         self.world.lock().state(name, self.now())
     }
 
-    /// What somebody does in the console; `Err`: why that cannot be.
+    /// Applies an out-of-band change. Fails if the cluster or the pool does not exist.
     pub fn edit(&self, name: &str, edit: &Edit) -> Result<(), &'static str> {
         self.world.lock().edit(name, edit, self.now())
     }
 
-    /// What somebody does to a launch template in EC2's console: its next version is like its last one but for these
-    /// parameters (`InstanceType`), and moves no node group; a template that is not there is made. Its id, and the version.
+    /// Adds a launch template version out of band, which equals the latest one except for the parameters in `set`, such as
+    /// `InstanceType`. Creates the template if necessary, and updates no node group. Returns the template's ID and the version.
     pub fn edit_template(&self, name: &str, set: &[(&str, &str)]) -> (String, String) {
         self.world.lock().eks.templates.edit(name, set)
     }
 
-    /// The versions of a launch template, with the parameters that each was made with; null when there is none.
+    /// Returns the versions of a launch template with their parameters, or null if it does not exist.
     pub fn template(&self, name: &str) -> serde_json::Value {
         self.world.lock().eks.templates.state(name)
     }
 
-    /// What runs on a cluster is over.
+    /// Completes the running operations of a cluster immediately.
     pub fn finish(&self, name: &str) -> Result<(), &'static str> {
         self.world.lock().finish(name, self.now())
     }
 
-    /// A new key of a service account of Google's; `None`: there is no randomness.
+    /// Creates a Google service account key. Returns `None` if key generation fails.
     pub fn google_key(&self, email: &str) -> Option<serde_json::Value> {
         self.world.lock().gke.accounts.key(email)
     }
@@ -247,7 +247,7 @@ impl Cloud {
         (self.settings.clock)()
     }
 
-    /// `Err` makes the connection end without an answer.
+    /// Handles a request. An error closes the connection without a response.
     async fn answer(&self, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Gone> {
         let (parts, body) = request.into_parts();
         let body = Limited::new(body, LARGEST).collect().await;
@@ -293,7 +293,7 @@ impl Cloud {
         }
     }
 
-    /// Carries a request out. `fails`: what it starts will not end well.
+    /// Executes a request. With `fails`, the operation that it starts will fail.
     fn done(&self, call: &Call, fails: Option<&Fault>) -> Answer {
         let asked = Asked {
             call,
@@ -311,7 +311,7 @@ impl Cloud {
     }
 }
 
-/// Services of AWS are told apart by what the signature is for.
+/// Routes an AWS request by the service in its signature's scope.
 fn amazon(eks: &mut Eks, asked: Asked<'_>) -> Outcome {
     let keys: &Keys = &asked.settings.keys;
     let scope = signature::check(asked.call, keys, asked.now)?;
@@ -325,7 +325,7 @@ fn amazon(eks: &mut Eks, asked: Asked<'_>) -> Outcome {
     }
 }
 
-/// There is no answer.
+/// The error that closes a connection without a response.
 #[derive(Debug, thiserror::Error)]
-#[error("the connection is closed without an answer")]
+#[error("the connection is closed without a response")]
 struct Gone;

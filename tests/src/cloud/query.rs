@@ -1,4 +1,4 @@
-//! As much of STS and EC2 as clients of EKS need.
+//! The parts of the STS and EC2 query APIs that EKS clients need.
 
 use super::{
     Asked,
@@ -29,7 +29,7 @@ pub(super) fn answer(templates: &mut Templates, asked: Asked<'_>, scope: &Scope)
                 .iter()
                 .filter(|(name, _)| name.starts_with("SubnetId."));
             let items = asked.map(|(_, id)| {
-                // Its last letter is its zone: `subnet-0a` is in zone a.
+                // The last letter of the ID is the zone: `subnet-0a` is in zone a.
                 let letter = id.chars().last().unwrap_or('a');
                 format!(
                     "<item><subnetId>{id}</subnetId><availabilityZone>{}{letter}</availabilityZone></item>",
@@ -42,7 +42,7 @@ pub(super) fn answer(templates: &mut Templates, asked: Asked<'_>, scope: &Scope)
             )))
         }
         "DescribeImages" => {
-            // Those that end in u are Ubuntu's.
+            // An image whose ID ends in `u` is an Ubuntu image.
             let device = if value("ImageId.1").ends_with('u') {
                 "/dev/sda1"
             } else {

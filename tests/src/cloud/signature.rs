@@ -1,4 +1,4 @@
-//! Checks signatures (version 4), from AWS' description of them and not with the code that makes ours.
+//! Verifies AWS Signature Version 4. It follows AWS's documentation, and shares no code with Evenkeel's signer.
 
 use std::{collections::BTreeMap, fmt::Write};
 
@@ -8,29 +8,29 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::call::{Answer, Call};
 
-/// Secret access keys by their ids.
+/// Secret access keys, by access key ID.
 pub(super) type Keys = BTreeMap<String, String>;
 
-/// What stands as it is.
+/// The characters that are percent-encoded: all except the unreserved ones.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'.')
     .remove(b'_')
     .remove(b'~');
-/// The same with the slashes of a path.
+/// The characters that are percent-encoded in a path, which keeps its slashes.
 const PATH: &AsciiSet = &ENCODED.remove(b'/');
-/// How far a request's clock may be off.
+/// The maximum clock skew of a request.
 const SKEW: SignedDuration = SignedDuration::from_mins(15);
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 
-/// Who signed, and for what.
+/// The region and service that a request was signed for.
 #[derive(Debug)]
 pub(super) struct Scope {
     pub region: String,
     pub service: String,
 }
 
-/// The scope of a good signature.
+/// Verifies the request's signature, and returns its scope.
 pub(super) fn check(call: &Call, keys: &Keys, now: Timestamp) -> Result<Scope, Answer> {
     let missing = || {
         Answer::error(
@@ -87,7 +87,7 @@ pub(super) fn check(call: &Call, keys: &Keys, now: Timestamp) -> Result<Scope, A
         .iter()
         .all(|name| headers.split(';').any(|signed| signed == *name));
     if !is_whole || hex(&sign(&key, text.as_bytes())) != signature {
-        // The real one shows what it signed, with the session token in it: so does this one.
+        // Like AWS, return the canonical request in the error, including the session token.
         return Err(wrong(&format!(
             "The Canonical String for this request should have been\n{canonical}"
         )));

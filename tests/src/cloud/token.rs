@@ -1,4 +1,4 @@
-//! Bearer tokens, as Azure and Google give and take them. Their ends are judged by the clock by which they were given.
+//! Issues and checks the bearer tokens of Azure and Google. Expiry uses the simulated cloud's clock.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use uuid::Uuid;
 
 use super::call::Call;
 
-/// How long one is good.
+/// The lifetime of a token.
 const LASTS: SignedDuration = SignedDuration::from_hours(1);
 
-/// Those that were given out.
+/// The issued tokens.
 #[derive(Clone, Default)]
 pub(super) struct Tokens(BTreeMap<String, Token>);
 
@@ -20,19 +20,19 @@ struct Token {
     end: Timestamp,
 }
 
-/// Why a token is not taken.
+/// The reason that a token is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
-    /// There is none.
+    /// The request has no bearer token.
     Missing,
-    /// Nobody gave it, or for something else.
+    /// The token was never issued, or was issued for another audience.
     Unknown,
-    /// It was good.
+    /// The token has expired.
     Ended,
 }
 
 impl Tokens {
-    /// A new one, and for how many seconds it is good.
+    /// Issues a token, and returns it with its lifetime in seconds.
     pub fn give(&mut self, kind: &str, audience: &str, now: Timestamp) -> (String, i64) {
         let text = format!("{kind}.{}", Uuid::new_v4().simple());
         self.0.retain(|_, token| token.end > now - LASTS);
@@ -44,7 +44,7 @@ impl Tokens {
         (text, LASTS.as_secs() - 1)
     }
 
-    /// Whether a request has one for this audience that is good.
+    /// Checks that the request has an unexpired token for `audience`.
     pub fn check(&self, call: &Call, audience: &str, now: Timestamp) -> Result<(), Fault> {
         let value = call.header("authorization");
         let text = value.strip_prefix("Bearer ").ok_or(Fault::Missing)?;

@@ -1,4 +1,4 @@
-//! One agent, reduced to what it sends: registration, two watches, lease renewals, and status writes when busy.
+//! A simulated agent that only sends an agent's requests: registration, two watches, lease renewals and status writes.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
@@ -16,51 +16,51 @@ use crate::{
     wire::{Answer, Connection, WireError},
 };
 
-/// What a fleet does.
+/// The periodic requests that simulated agents send.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Profile {
-    /// Lease renewals.
+    /// Lease renewals only.
     #[default]
     Quiet,
-    /// Lease renewals, and at the same pace a status write of 7 kB.
+    /// Lease renewals, and a 7 kB status write with each of them.
     Busy,
 }
 
-/// Where a run is.
+/// The phase of a load test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stage {
     Ramp,
-    /// What is sent now counts.
+    /// Latencies and errors are recorded.
     Measure,
-    /// Something breaks: only who finds another server, and when, counts.
+    /// A fault is injected. Only the time that agents need to reconnect is recorded.
     Trouble,
     Over,
 }
 
-/// What every agent of a fleet knows.
+/// The settings that all simulated agents share.
 pub struct Fleet {
     pub profile: Profile,
     pub interval: Duration,
     pub stage: watch::Receiver<Stage>,
 }
 
-/// What one agent saw, or several.
+/// The statistics of one or more simulated agents.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Seen {
     pub registered: usize,
     pub renewals: Vec<Duration>,
     pub statuses: Vec<Duration>,
-    /// From the loss of a server to the next renewal that was taken, in trouble.
+    /// Times from the loss of a server to the next successful renewal, during [`Stage::Trouble`].
     pub away: Vec<Duration>,
-    /// Requests that failed or were refused while it counted, with the first reason.
+    /// Requests that failed or were rejected during registration or the measurement. `first_error` is the first one's reason.
     pub errors: usize,
     pub first_error: Option<String>,
     pub reconnects: usize,
 }
 
 impl Seen {
-    /// Adds what others saw.
+    /// Merges the statistics of other agents into these.
     pub fn extend(&mut self, mut other: Self) {
         self.registered += other.registered;
         self.renewals.append(&mut other.renewals);
@@ -72,10 +72,10 @@ impl Seen {
     }
 }
 
-/// Before a renewal that was refused is tried again where it was, in seconds; before a registration is, in intervals.
+/// Range of the retry delay: in seconds for a rejected renewal on the same server, and in intervals for a registration.
 const AGAIN: std::ops::Range<f64> = 0.5..2.0;
 
-/// Lives until the stage is over. `phase` is when in each interval this one sends.
+/// Runs a simulated agent until [`Stage::Over`]. `phase` is the offset of its requests within each interval.
 pub async fn live(
     fleet: Arc<Fleet>,
     mut way: Way,
@@ -85,7 +85,7 @@ pub async fn live(
 ) -> Seen {
     let mut stage = fleet.stage.clone();
     let ended = async move {
-        // The sender outlives the fleet; if not, the run is over as well.
+        // The sender normally outlives the fleet. If it is dropped, the run is over too.
         let _ = stage.wait_for(|stage| *stage == Stage::Over).await;
     };
     tokio::pin!(ended);
@@ -113,7 +113,7 @@ pub async fn live(
     }
 }
 
-/// One connection's life. Returns how long to rest before the next one.
+/// Runs one connection until it ends. Returns the delay before the next connection attempt.
 async fn session(way: &mut Way, heart: &mut Heart) -> Duration {
     let mut connection = match way.connect().await {
         Ok(connection) => connection,
@@ -125,7 +125,7 @@ async fn session(way: &mut Way, heart: &mut Heart) -> Duration {
     }
 }
 
-/// What an agent sends, and what comes of it.
+/// The state and statistics of one simulated agent.
 struct Heart {
     fleet: Arc<Fleet>,
     name: String,
@@ -133,11 +133,11 @@ struct Heart {
     since: jiff::Timestamp,
     next: Instant,
     round: u64,
-    /// It has been at a server before.
+    /// Whether the agent has been connected to a server before.
     is_known: bool,
-    /// A status of it was taken.
+    /// Whether a status write has succeeded.
     has_reported: bool,
-    /// Its server is gone since, and no renewal was taken yet.
+    /// When the agent lost its server, if no renewal has succeeded since.
     lost: Option<Instant>,
     seen: Seen,
 }
@@ -159,8 +159,8 @@ impl Heart {
         way.leave(why).unwrap_or_default()
     }
 
-    /// Registers, watches and sends. Returns how long to rest before it goes on at another server, or why this connection
-    /// is none any more.
+    /// Registers, opens the watches and renews the lease. Returns the delay before connecting to another server, or the error
+    /// that ended this connection.
     async fn beat(
         &mut self,
         way: &mut Way,
@@ -178,7 +178,7 @@ impl Heart {
                 tokio::time::sleep(self.fleet.interval.mul_f64(rand::random_range(AGAIN))).await;
             }
             self.seen.registered = 1;
-            // A status that comes late is no reason not to renew the lease.
+            // A status write that times out must not prevent lease renewals.
             let body = objects::status(self.since, 0);
             let told = self.ask(connection, "first status", &status, &body).await?;
             self.has_reported = matches!(told, Told::Done(_));
@@ -196,7 +196,7 @@ impl Heart {
         let own = connection.open(Method::GET, &own, "", Bytes::new()).await?;
         let (mut works, mut own) = (pin!(drain(works)), pin!(drain(own)));
         if std::mem::replace(&mut self.is_known, true) {
-            // Whoever the agent comes to has not heard of it.
+            // After a reconnect, renew immediately, because the new server has no heartbeat from this agent.
             self.next = Instant::now();
         }
         loop {
@@ -215,14 +215,14 @@ impl Heart {
         }
     }
 
-    /// Sends for as long as renewals are taken and answered.
+    /// Renews the lease every interval, until a renewal times out or is rejected with 503.
     async fn send(
         &mut self,
         connection: &mut Connection,
         lease: &str,
         status: &str,
     ) -> Result<(), WireError> {
-        // No renewal waits for a status.
+        // Status writes run concurrently, so that they never delay a renewal.
         let mut writing = pin!(Fuse::terminated());
         loop {
             tokio::select! {
@@ -246,7 +246,7 @@ impl Heart {
                     self.seen.renewals.push(took);
                 }
             }
-            // After a pause beyond an interval, go on from now: agents do not catch up.
+            // After a delay of more than one interval, continue from now. Agents do not make up for missed renewals.
             self.next = (self.next + self.fleet.interval).max(Instant::now());
             self.round += 1;
             if (self.fleet.profile == Profile::Busy || !self.has_reported)
@@ -266,7 +266,7 @@ impl Heart {
         }
     }
 
-    /// Sends a patch. The connection stays when there is no answer in time: its pings tell whether it is one.
+    /// Sends a patch. A timeout does not close the connection, because HTTP/2 pings detect a dead one.
     async fn ask(
         &mut self,
         connection: &mut Connection,
@@ -279,7 +279,7 @@ impl Heart {
         self.note(what, start, answer)
     }
 
-    /// Now, if what is sent now counts.
+    /// Returns the current time during the measurement, and `None` otherwise.
     fn start(&self) -> Option<Instant> {
         (*self.fleet.stage.borrow() == Stage::Measure).then(Instant::now)
     }
@@ -308,19 +308,19 @@ impl Heart {
     }
 }
 
-/// What became of a request.
+/// The result of a request.
 enum Told {
-    /// With the time that it took, if it counts.
+    /// The request succeeded. Holds its latency if it was sent during the measurement.
     Done(Option<Duration>),
     Refused(StatusCode),
     Late,
 }
 
-/// The connection for what is no renewal.
+/// Returns a handle to the same connection with the deadline for requests other than renewals.
 fn patient(connection: &Connection) -> Connection {
     connection
         .share(CONTROL_DEADLINE)
-        .expect("agents offer HTTP/2 alone")
+        .expect("agents use only HTTP/2")
 }
 
 async fn register(connection: &mut Connection, name: &str, index: usize) -> Result<(), WireError> {
@@ -332,7 +332,7 @@ async fn register(connection: &mut Connection, name: &str, index: usize) -> Resu
         if answer.code == StatusCode::TOO_MANY_REQUESTS {
             return Err(WireError::Refused(answer.code));
         }
-        // A connection may have broken behind a create that was made.
+        // A conflict is fine: the connection may have broken after an earlier create succeeded.
         if !answer.code.is_success() && answer.code != StatusCode::CONFLICT {
             return Err(refused("register", &answer));
         }

@@ -1,4 +1,4 @@
-//! Where a simulated agent is connected to, and where it goes when that is gone: by the rule of the real one.
+//! Server selection and failover for simulated agents, using the real agent's selection logic.
 
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
@@ -12,17 +12,17 @@ use crate::{
     wire::{Connection, Endpoint, WireError},
 };
 
-/// TCP and TLS together.
+/// Timeout for the TCP and TLS handshakes together.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Where a fleet finds its control plane, and who signs for its agents.
+/// The control plane's addresses, and the CA that signs the simulated agents' certificates.
 pub struct Entrance {
     servers: Vec<SocketAddr>,
     authority: Authority,
 }
 
 impl Entrance {
-    /// `data_dir` is that of one of the servers.
+    /// Loads the CA from `data_dir`, the data directory of one of the servers.
     pub fn new(servers: Vec<SocketAddr>, data_dir: &Path) -> Self {
         Self {
             servers,
@@ -30,37 +30,37 @@ impl Entrance {
         }
     }
 
-    /// The way of the agent of a cluster, with a certificate of its own. `interval`: between two renewals.
+    /// Creates the server selector for the agent of `cluster`, with its own certificate. `interval` is the renewal interval.
     pub fn way(&self, cluster: &str, interval: Duration) -> Way {
         let identity = agent_identity(&self.authority, cluster);
         let mut tls = client_config(self.authority.certificate(), Some(&identity), &["h2"])
-            .unwrap_or_else(|error| panic!("TLS: {error}"));
+            .unwrap_or_else(|error| panic!("failed to configure TLS: {error}"));
         tls.resumption = rustls::client::Resumption::disabled();
         let endpoint = Endpoint {
             address: self.servers[0],
             tls: Arc::new(tls),
             bearer: None,
-            // As long as a real agent waits for the answer to a renewal.
+            // A real agent also waits one interval for the response to a renewal.
             deadline: interval,
         };
         Way::new(&self.servers, cluster, interval, endpoint)
     }
 }
 
-/// See the [module](self).
+/// Selects the server that one simulated agent connects to.
 pub struct Way {
     choice: Choice,
-    /// Within what time agents that lose a server come to another one.
+    /// The period over which agents that lose a server spread their reconnects.
     spread: Duration,
-    /// How it connects, wherever that is.
+    /// Connection settings. The address is replaced by that of the selected server.
     endpoint: Endpoint,
-    /// To the server in use, already.
+    /// An already open connection to the selected server.
     open: Option<Connection>,
 }
 
 fn address(server: &Uri) -> SocketAddr {
     let address = server.authority().and_then(|at| at.as_str().parse().ok());
-    address.unwrap_or_else(|| panic!("{server} is no address"))
+    address.unwrap_or_else(|| panic!("{server} is not a socket address"))
 }
 
 impl Way {
@@ -84,7 +84,7 @@ impl Way {
         }
     }
 
-    /// To the server in use.
+    /// Connects to the selected server.
     pub async fn connect(&mut self) -> Result<Connection, WireError> {
         if let Some(open) = self.open.take() {
             return Ok(open);
@@ -102,13 +102,13 @@ impl Way {
         }
     }
 
-    /// Leaves the server in use, and says how long to wait before the next one is dialled. `None`: it is better to stay.
+    /// Selects another server, and returns the delay before connecting to it. Returns `None` if the agent should stay.
     pub fn leave(&mut self, why: Trouble) -> Option<Duration> {
         let draw = rand::random_range(0.0..1.0);
         self.choice.leave(why, Instant::now(), draw)
     }
 
-    /// Looks for a server that the agent would rather talk to. Ends when one is ready, which is the one in use then.
+    /// Probes servers that the agent prefers to the current one. Returns when one is ready, after selecting it.
     pub async fn lead_back(&mut self) {
         loop {
             tokio::time::sleep(self.spread.mul_f64(rand::random_range(0.5..1.5))).await;
@@ -126,7 +126,7 @@ impl Way {
     }
 }
 
-/// A connection to a server, if it serves.
+/// Returns a connection to `server` if its `/readyz` succeeds.
 async fn ready(server: &Endpoint) -> Option<Connection> {
     let mut connection = server.connect().await.ok()?;
     let answer = connection.get("/readyz").await.ok()?;

@@ -1,4 +1,4 @@
-//! What the control plane costs, read from outside.
+//! Measures the memory and CPU usage of a process through /proc.
 
 use std::{fmt, iter::Sum, time::Duration};
 
@@ -7,11 +7,11 @@ use tokio::time::Instant;
 
 use crate::harness::process::{processor_time, resident};
 
-/// Memory and processor of a process over a span.
+/// The resident memory of a process, and its average CPU usage over a period.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct Cost {
     pub resident_megabytes: f64,
-    /// 1.0 is one core all the time.
+    /// 1.0 is one fully used core.
     pub cores: f64,
 }
 
@@ -34,7 +34,7 @@ impl Sum for Cost {
     }
 }
 
-/// Reads a process from the start of a span on.
+/// Measures the resource usage of a process since the gauge was started.
 pub struct Gauge {
     pid: u32,
     since: Instant,
@@ -61,7 +61,7 @@ impl Gauge {
     }
 }
 
-/// How many files this process may have open.
+/// Returns the open file limit of this process.
 pub fn file_limit() -> Option<usize> {
     let limits = std::fs::read_to_string("/proc/self/limits").ok()?;
     let line = limits

@@ -1,10 +1,10 @@
-//! Latencies in quantiles.
+//! Latency percentiles.
 
 use std::{fmt, time::Duration};
 
 use serde::Serialize;
 
-/// A distribution, in milliseconds.
+/// A latency distribution, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Summary {
     pub count: usize,
@@ -14,10 +14,10 @@ pub struct Summary {
 }
 
 impl Summary {
-    /// Sorts `samples` on the way.
+    /// Computes the summary, and sorts `samples` in place.
     pub fn of(samples: &mut [Duration]) -> Self {
         samples.sort_unstable();
-        // The smallest sample that at least this share of all are not above.
+        // Nearest rank: the smallest sample that is at least as large as `percent` percent of all samples.
         let quantile = |percent: usize| {
             let rank = (samples.len() * percent).div_ceil(100).max(1);
             samples

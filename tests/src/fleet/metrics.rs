@@ -1,12 +1,12 @@
-//! Numbers out of the Prometheus text format.
+//! Reads values from the Prometheus text format.
 
-/// Times that the store forced data to disk.
+/// The number of fsyncs of the embedded store.
 pub const FSYNCS: &str = "evenkeel_store_fsyncs_total";
-/// Times that a cluster which was Ready was judged Unknown.
+/// The number of cluster transitions from Ready to Unknown.
 pub const SILENCED: &str =
     r#"evenkeel_cluster_ready_transitions_total{from="True",ready="Unknown"}"#;
 
-/// The sum over all series of a metric; `None` when it is not there.
+/// Returns the sum over all series of a metric, or `None` if the metric is absent.
 pub fn sum(text: &str, name: &str) -> Option<f64> {
     let values = text.lines().filter_map(|line| {
         let rest = line.strip_prefix(name)?;

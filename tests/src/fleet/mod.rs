@@ -1,9 +1,9 @@
-//! Load: many agents' wire behaviour from one process, and what it shows about the control plane.
+//! Load generation: many simulated agents in one process, and measurements of the control plane under that load.
 //!
-//! - [`agent`]: one agent, reduced to what it sends
-//! - [`endpoint`]: the servers that it goes to
-//! - [`objects`]: the bodies, as large as real ones
-//! - [`latency`], [`metrics`], [`gauge`]: what is measured
+//! - [`agent`]: a simulated agent, which only sends an agent's requests
+//! - [`endpoint`]: server selection and failover
+//! - [`objects`]: request bodies of realistic size
+//! - [`latency`], [`metrics`], [`gauge`]: latency percentiles, Prometheus metrics, and process resource usage
 
 pub mod agent;
 pub mod endpoint;

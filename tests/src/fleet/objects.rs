@@ -1,4 +1,4 @@
-//! The bodies that agents send, with the sizes of real ones.
+//! The request bodies that simulated agents send, with the sizes of real ones.
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
@@ -11,7 +11,7 @@ use crate::member::workload::second;
 pub const CLUSTERS: &str = "/apis/cluster.karmada.io/v1alpha1/clusters";
 pub const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/karmada-cluster/leases";
 
-/// A time as leases carry it: microseconds.
+/// Formats a time with microseconds, as in a Lease.
 pub fn micro(now: Timestamp) -> String {
     now.strftime("%Y-%m-%dT%H:%M:%S.%6fZ").to_string()
 }
@@ -39,7 +39,7 @@ pub fn renewal(now: Timestamp) -> Value {
     json!({"spec": {"renewTime": micro(now)}})
 }
 
-/// What every member serves. Most of a status, and encoded once: the agents share two processors with what they measure.
+/// The `apiEnablements` of every member. They are most of a status, and are encoded once to leave the CPU to the control plane.
 static SERVED: LazyLock<Box<RawValue>> = LazyLock::new(|| {
     let groups = [
         ("v1", 16),
@@ -55,7 +55,7 @@ static SERVED: LazyLock<Box<RawValue>> = LazyLock::new(|| {
     ];
     let enablements = groups.map(|(version, count)| {
         let kinds = (0..count).map(|kind| match (version, kind) {
-            // Workloads are placed only where they are served.
+            // The scheduler places a workload only in clusters that serve its kind.
             ("apps/v1", 0) => json!({"name": "deployments", "kind": "Deployment"}),
             _ => json!({"name": format!("simulatedkinds{kind:02}"), "kind": format!("SimulatedKind{kind:02}")}),
         });
@@ -72,8 +72,8 @@ struct Status {
     rest: Value,
 }
 
-/// A whole status: version, some 150 enabled kinds, conditions and summaries, 7 kB in all. `round` moves the sums, as
-/// pods that come and go do.
+/// Builds a full status of about 7 kB: version, about 100 enabled kinds, conditions and summaries. `round` varies the
+/// sums, as pod churn would.
 pub fn status(since: Timestamp, round: u64) -> impl Serialize + Send + Sync {
     let since = second(since);
     let condition = |type_: &str, reason: &str, message: &str| json!({"type": type_, "status": "True", "reason": reason, "message": message, "lastTransitionTime": since});

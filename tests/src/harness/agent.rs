@@ -1,4 +1,4 @@
-//! One agent as a process.
+//! Runs an agent process.
 
 use std::{path::Path, process::Command, time::Duration};
 
@@ -10,19 +10,19 @@ use crate::ca::Identity;
 
 /// A running agent.
 pub struct Agent {
-    // Ends before its folder goes: its log is shown when a test fails.
+    // Field order matters: the process must drop before its folder, because a failing test prints its log.
     process: Process,
     pub cluster: String,
     pub folder: Folder,
     pub health: u16,
     flags: Vec<String>,
     variables: Vec<(String, String)>,
-    /// In a pod; elsewhere it has a kubeconfig.
+    /// The service account of an agent that runs as in a pod. Other agents use a kubeconfig.
     account: Option<ServiceAccount>,
 }
 
 impl Agent {
-    /// Joins a member by a fresh token.
+    /// Starts an agent for `target` with a new bootstrap token.
     pub fn join(control_plane: &ControlPlane, target: &Target) -> Self {
         Self::join_with(control_plane, target, &[])
     }
@@ -37,7 +37,7 @@ impl Agent {
         )
     }
 
-    /// Joins with these variables in its environment.
+    /// Joins like [`Agent::join`], with additional environment variables.
     pub fn join_in(
         variables: Vec<(String, String)>,
         control_plane: &ControlPlane,
@@ -53,7 +53,7 @@ impl Agent {
         )
     }
 
-    /// Starts an agent with flags as `token create` prints them.
+    /// Starts an agent with the `join` flags that `token create` prints.
     pub fn start(
         cluster: &str,
         join: &[String],
@@ -89,8 +89,8 @@ impl Agent {
         Self::run(cluster, folder, health, flags, variables, None)
     }
 
-    /// Starts an agent as in a pod of the member, with the arguments of its container. What they say of the pod's own
-    /// files and ports is replaced.
+    /// Starts an agent as if in a pod of the member, with its container's arguments. The token file and the health address in
+    /// these arguments are replaced.
     pub fn start_in_pod(
         cluster: &str,
         arguments: &[String],
@@ -137,7 +137,7 @@ impl Agent {
         &mut self.process
     }
 
-    /// The identity that it keeps. Key and certificate are in one file.
+    /// Reads the agent's stored client certificate and key, which are in one file.
     pub fn identity(&self) -> Identity {
         let path = self.folder.path().join("identity/client.pem");
         let text = std::fs::read_to_string(&path)
@@ -148,12 +148,12 @@ impl Agent {
         }
     }
 
-    /// kill -9.
+    /// Kills the agent with SIGKILL.
     pub fn kill(&mut self) {
         self.process.kill();
     }
 
-    /// Starts it again with the same flags and the identity that it has.
+    /// Restarts the agent with the same flags and its stored identity.
     pub fn start_again(&mut self) {
         self.process.kill();
         self.process = spawn(
@@ -165,7 +165,7 @@ impl Agent {
         );
     }
 
-    /// The same with a fresh token in place of the one that it had.
+    /// Restarts the agent with a new bootstrap token instead of its previous one.
     pub fn start_again_with_token(&mut self, control_plane: &ControlPlane) {
         let fresh = control_plane.join_flags(&self.cluster);
         let token = |flags: &[String]| flags.iter().position(|flag| flag == "--token");
@@ -175,7 +175,7 @@ impl Agent {
         self.start_again();
     }
 
-    /// `GET` on its health port: status code and body.
+    /// Sends a `GET` to the agent's health port, and returns the status code and the body.
     pub async fn health(&self, path: &str) -> Result<(u16, String), String> {
         use http_body_util::{BodyExt, Empty};
         let exchange = async {
@@ -207,13 +207,13 @@ impl Agent {
         };
         tokio::time::timeout(Duration::from_secs(5), exchange)
             .await
-            .map_err(|_| "no answer".to_owned())?
+            .map_err(|_| "no response within 5 s".to_owned())?
     }
 
-    /// Waits until its `/readyz` answers this code.
+    /// Waits until the agent's `/readyz` returns `code`.
     pub async fn answers(&self, code: u16, deadline: Duration) {
         eventually(
-            &format!("the agent's /readyz answers {code}"),
+            &format!("the agent's /readyz returns {code}"),
             deadline,
             async || match self.health("/readyz").await {
                 Ok((answered, _)) if answered == code => Ok(()),
@@ -244,5 +244,5 @@ fn spawn(
         &mut command,
         &folder.path().join("agent.log"),
     )
-    .unwrap_or_else(|error| panic!("cannot start the agent of {cluster}: {error}"))
+    .unwrap_or_else(|error| panic!("failed to start the agent of {cluster}: {error}"))
 }

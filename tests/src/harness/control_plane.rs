@@ -1,4 +1,4 @@
-//! One control plane with a data folder of its own.
+//! Runs a control plane process with its own data directory.
 
 use std::{
     fs,
@@ -22,10 +22,10 @@ use crate::{
 
 const PROGRAM: &str = "evenkeel-control-plane";
 
-/// How long a start may take, on a busy machine too.
+/// Startup timeout, long enough for a busy machine.
 pub const START: Duration = Duration::from_secs(30);
 
-/// The knobs of liveness, on both sides.
+/// Cluster health timing flags, for both the control plane and the agent.
 #[derive(Clone, Copy, Debug)]
 pub struct Timings {
     pub monitor_period: Duration,
@@ -38,7 +38,7 @@ pub struct Timings {
 }
 
 impl Timings {
-    /// Those that the programs have by themselves.
+    /// The programs' default values.
     pub const DEFAULT: Self = Self {
         monitor_period: Duration::from_secs(5),
         monitor_grace: Duration::from_secs(40),
@@ -76,7 +76,7 @@ impl Timings {
         of_the_agent
     }
 
-    /// How members are probed: by their agents, or in push mode by the control plane.
+    /// Returns the flags for health probes of members, which agents use, and the control plane in push mode.
     fn probe_flags(&self) -> Vec<String> {
         flags(&[
             ("--cluster-status-update-frequency", self.status_frequency),
@@ -96,19 +96,19 @@ fn flags(durations: &[(&str, Duration)]) -> Vec<String> {
 
 /// A running control plane.
 pub struct ControlPlane {
-    // Ends before its folder goes: its log is shown when a test fails.
+    // Field order matters: the process must drop before its folder, because a failing test prints its log.
     process: Process,
     pub folder: Folder,
     pub address: SocketAddr,
     pub timings: Timings,
     extra: Vec<String>,
     variables: Vec<(String, String)>,
-    /// Where it runs, if not here.
+    /// The network namespace that it runs in, or `None` for the test's own.
     pub machine: Option<Machine>,
 }
 
 impl ControlPlane {
-    /// Starts one and waits until it is ready.
+    /// Starts a control plane with [`Timings::SHORT`], and waits until it is ready.
     pub async fn start() -> Self {
         Self::start_with(Timings::SHORT, &[]).await
     }
@@ -117,7 +117,7 @@ impl ControlPlane {
         Self::start_in(Vec::new(), timings, extra).await
     }
 
-    /// The same with these variables in its environment.
+    /// Starts a control plane with additional environment variables.
     pub async fn start_in(
         variables: Vec<(String, String)>,
         timings: Timings,
@@ -126,7 +126,7 @@ impl ControlPlane {
         Self::launch(program(PROGRAM), None, variables, timings, extra).await
     }
 
-    /// The same on a machine of its own.
+    /// Starts a control plane in the network namespace `machine`.
     pub async fn start_on(
         machine: Machine,
         variables: Vec<(String, String)>,
@@ -136,8 +136,8 @@ impl ControlPlane {
         Self::launch(program(PROGRAM), Some(machine), variables, timings, extra).await
     }
 
-    /// One of the release whose programs are in the folder `EVENKEEL_PREVIOUS_BIN_DIR`; of this build where none is named. Whenever
-    /// it is started again it is of this build.
+    /// Starts the previous release from the directory `EVENKEEL_PREVIOUS_BIN_DIR`, or this build if the variable is unset.
+    /// A restart always uses this build, which makes it an upgrade.
     pub async fn start_previous(timings: Timings, extra: &[&str]) -> Self {
         let previous = std::env::var_os("EVENKEEL_PREVIOUS_BIN_DIR");
         let program = previous.map_or_else(
@@ -193,11 +193,11 @@ impl ControlPlane {
         self.data_dir().join("admin.kubeconfig")
     }
 
-    /// Waits until `/readyz` says ok.
+    /// Waits until `/readyz` succeeds.
     pub async fn ready(&mut self) {
         eventually("the control plane is ready", START, async || {
             if let Some(status) = self.process.ended() {
-                return Err(format!("it ended: {status}"));
+                return Err(format!("the process exited: {status}"));
             }
             if !self.admin_kubeconfig().is_file() {
                 return Err("no admin kubeconfig yet".into());
@@ -219,18 +219,18 @@ impl ControlPlane {
         &mut self.process
     }
 
-    /// kill -9, without a new start.
+    /// Kills the control plane with SIGKILL, and does not restart it.
     pub fn kill(&mut self) {
         self.process.kill();
     }
 
-    /// Starts it again on the same port and data, and waits until it is ready.
+    /// Restarts the control plane with the same port and data, and waits until it is ready.
     pub async fn start_again(&mut self) {
         self.launch_again();
         self.ready().await;
     }
 
-    /// Starts it again, and leaves it to itself.
+    /// Restarts the control plane without waiting for it.
     pub fn launch_again(&mut self) {
         self.process.kill();
         self.process = spawn(
@@ -243,13 +243,13 @@ impl ControlPlane {
         );
     }
 
-    /// The same with one more flag from now on.
+    /// Adds a flag for this and all later starts, and restarts the control plane.
     pub async fn start_again_with(&mut self, flag: &str) {
         self.extra.push(flag.into());
         self.start_again().await;
     }
 
-    /// The same without one of its flags from now on.
+    /// Removes a flag for this and all later starts, and restarts the control plane.
     pub async fn start_again_without(&mut self, flag: &str) {
         self.extra.retain(|extra| extra != flag);
         self.start_again().await;
@@ -263,17 +263,17 @@ impl ControlPlane {
         Kubectl::new(kubeconfig, self.folder.path())
     }
 
-    /// A client of the administrator.
+    /// Returns a kube client with the administrator's credentials.
     pub async fn client(&self) -> kube::Client {
         client_of(&self.admin_kubeconfig()).await
     }
 
-    /// The PEM of its certificate authority, as the administrator's kubeconfig has it.
+    /// Returns the CA certificate from the admin kubeconfig, as PEM.
     pub fn authority(&self) -> String {
         self.admin_parts().0
     }
 
-    /// The administrator's certificate.
+    /// Returns the administrator's client certificate and key.
     pub fn admin(&self) -> Identity {
         self.admin_parts().1
     }
@@ -284,20 +284,20 @@ impl ControlPlane {
             .unwrap_or_else(|error| panic!("{}: {error}", path.display()))
     }
 
-    /// The authority itself, out of the data folder, to sign identities in bulk.
+    /// Loads the CA and its key from the data directory, to sign identities in bulk.
     pub fn signing_authority(&self) -> Authority {
         authority_of(&self.data_dir())
     }
 
-    /// A client that shows no identity.
+    /// Returns an endpoint without credentials.
     pub fn anonymous(&self) -> Endpoint {
         self.endpoint(None, &["http/1.1"])
     }
 
-    /// A client with this identity.
+    /// Returns an endpoint that presents `identity` and offers the ALPN `protocols`.
     pub fn endpoint(&self, identity: Option<&Identity>, protocols: &[&str]) -> Endpoint {
         let tls = client_config(&self.authority(), identity, protocols)
-            .unwrap_or_else(|error| panic!("TLS: {error}"));
+            .unwrap_or_else(|error| panic!("failed to configure TLS: {error}"));
         Endpoint {
             address: self.address,
             tls: Arc::new(tls),
@@ -306,18 +306,18 @@ impl ControlPlane {
         }
     }
 
-    /// The administrator's own wire.
+    /// Returns an endpoint with the administrator's certificate.
     pub fn admin_endpoint(&self) -> Endpoint {
         self.endpoint(Some(&self.admin()), &["h2", "http/1.1"])
     }
 
-    /// A client with an agent's certificate, signed here.
+    /// Returns an endpoint with an agent certificate for `cluster`, which the test signs itself.
     pub fn agent_endpoint(&self, cluster: &str) -> Endpoint {
         let identity = agent_identity(&self.signing_authority(), cluster);
         self.endpoint(Some(&identity), &["h2", "http/1.1"])
     }
 
-    /// Runs a command of the control plane's program against its data folder, and gives what it printed.
+    /// Runs a control plane subcommand against the data directory, and returns its standard output.
     pub fn command(&self, arguments: &[&str]) -> String {
         let mut command = Command::new(program(PROGRAM));
         command
@@ -337,7 +337,7 @@ impl ControlPlane {
         text(&output.stdout)
     }
 
-    /// The flags with which an agent joins, as `token create` prints them.
+    /// Runs `token create`, and returns the agent flags that it prints.
     pub fn join_flags(&self, cluster: &str) -> Vec<String> {
         let printed = self.command(&["token", "create", "--cluster-name", cluster]);
         let line = printed
@@ -347,7 +347,7 @@ impl ControlPlane {
         line.split_whitespace().map(Into::into).collect()
     }
 
-    /// An object, as the administrator sees it. `Err`: why there is none.
+    /// Gets an object as the administrator. The error is the server's response or the connection error.
     pub async fn object(&self, path: &str) -> Result<serde_json::Value, String> {
         let answer = self
             .admin_endpoint()
@@ -361,7 +361,7 @@ impl ControlPlane {
         }
     }
 
-    /// Status and reason of a cluster's Ready condition.
+    /// Returns the status and the reason of a cluster's Ready condition.
     pub async fn readiness(&self, cluster: &str) -> Result<(String, String), String> {
         let object = self
             .object(&format!("{}/{cluster}", crate::fleet::objects::CLUSTERS))
@@ -374,10 +374,10 @@ impl ControlPlane {
         Ok((text("status"), text("reason")))
     }
 
-    /// Waits until Ready of a cluster has this status.
+    /// Waits until a cluster's Ready condition has `status`, and returns its reason.
     pub async fn turns(&self, cluster: &str, status: &str, deadline: Duration) -> String {
         eventually(
-            &format!("Ready of {cluster} turns {status}"),
+            &format!("the Ready condition of {cluster} is {status}"),
             deadline,
             async || match self.readiness(cluster).await? {
                 (now, reason) if now == status => Ok(reason),
@@ -387,11 +387,11 @@ impl ControlPlane {
         .await
     }
 
-    /// Waits until a cluster is Ready, free of taints and has its whole status, and gives it.
+    /// Waits until a cluster is Ready, has no taints and has reported its full status. Returns the Cluster.
     pub async fn reported(&self, cluster: &str, deadline: Duration) -> serde_json::Value {
         let path = format!("{}/{cluster}", crate::fleet::objects::CLUSTERS);
         eventually(
-            &format!("{cluster} is Ready and has reported all"),
+            &format!("{cluster} is Ready and has reported its full status"),
             deadline,
             async || {
                 match self.readiness(cluster).await? {
@@ -420,7 +420,7 @@ impl ControlPlane {
         .await
     }
 
-    /// A number out of `/metrics`: the sum over its series.
+    /// Returns the sum over all series of a metric in `/metrics`.
     pub async fn metric(&self, name: &str) -> f64 {
         let answer = self
             .admin_endpoint()
@@ -457,20 +457,20 @@ fn spawn(
         &mut command,
         &folder.join("control-plane.log"),
     )
-    .unwrap_or_else(|error| panic!("cannot start the control plane: {error}"))
+    .unwrap_or_else(|error| panic!("failed to start the control plane: {error}"))
 }
 
-/// The authority in a data folder.
+/// Loads the CA from a data directory.
 pub fn authority_of(data_dir: &Path) -> Authority {
     let read = |name: &str| {
         let path = data_dir.join("pki").join(name);
         fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
     };
     Authority::from_pem(&read("ca.crt"), &read("ca.key"))
-        .unwrap_or_else(|error| panic!("the authority: {error}"))
+        .unwrap_or_else(|error| panic!("failed to load the CA: {error}"))
 }
 
-/// The identity of the agent of a cluster.
+/// Issues the client certificate for the agent of `cluster`.
 pub fn agent_identity(authority: &Authority, cluster: &str) -> Identity {
     authority
         .client(
@@ -478,10 +478,10 @@ pub fn agent_identity(authority: &Authority, cluster: &str) -> Identity {
             &["system:karmada:agents"],
             Validity::DAY,
         )
-        .unwrap_or_else(|error| panic!("the agent's certificate: {error}"))
+        .unwrap_or_else(|error| panic!("failed to sign the agent's certificate: {error}"))
 }
 
-/// A kube client of the current context of a kubeconfig.
+/// Returns a kube client for the current context of a kubeconfig.
 pub async fn client_of(kubeconfig: &Path) -> kube::Client {
     let read = kube::config::Kubeconfig::read_from(kubeconfig)
         .unwrap_or_else(|error| panic!("{}: {error}", kubeconfig.display()));

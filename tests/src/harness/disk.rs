@@ -1,18 +1,18 @@
-//! A disk that can be full: memory, mounted where a program keeps its data. Needs root.
+//! Disk-full injection: a resizable tmpfs that is mounted over a program's data directory. Needs root.
 
 use std::{
     path::{Path, PathBuf},
     process::Command,
 };
 
-/// See the [module](self).
+/// A tmpfs that replaces a directory until it is dropped.
 pub struct Disk {
     at: PathBuf,
-    /// What was there before lies here.
+    /// Where the original directory is kept in the meantime.
     aside: PathBuf,
 }
 
-/// Runs a program, and gives what it printed. Panics when it fails.
+/// Runs a program and returns its standard output. Panics if it fails.
 fn run(program: &str, arguments: &[&str]) -> String {
     let output = Command::new(program).args(arguments).output();
     let output = output.unwrap_or_else(|error| panic!("{program}: {error}"));
@@ -28,7 +28,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 impl Disk {
-    /// Skips the test unless this user may mount one.
+    /// Skips the test unless this user may mount a tmpfs.
     pub fn require_mount() {
         let folder = super::Folder::new();
         let mounted = Command::new("mount")
@@ -41,7 +41,7 @@ impl Disk {
         let _ = Command::new("umount").arg(folder.path()).status();
     }
 
-    /// Takes the place of a folder, with what is in it and room for more.
+    /// Replaces `folder` with a 4 GiB tmpfs that has the same contents.
     pub fn over(folder: &Path) -> Self {
         let this = Self {
             at: folder.to_owned(),
@@ -62,7 +62,7 @@ impl Disk {
         self.at.display().to_string()
     }
 
-    /// Takes away all room that is not in use.
+    /// Shrinks the tmpfs to its used size, so that it is full.
     pub fn fill(&self) {
         let used = run("df", &["--output=used", "-k", &self.place()]);
         let used = used.lines().last().unwrap_or_default().trim().to_owned();
@@ -72,12 +72,12 @@ impl Disk {
         );
     }
 
-    /// Gives room again.
+    /// Restores the original size of the tmpfs.
     pub fn relieve(&self) {
         run("mount", &["-o", "remount,size=4g", &self.place()]);
     }
 
-    /// Goes, and leaves what is on it in the folder that it stood for.
+    /// Unmounts the tmpfs, and keeps its contents in the original directory.
     pub fn give_back(self) {
         let emptied =
             std::fs::remove_dir_all(&self.aside).and_then(|()| std::fs::create_dir(&self.aside));
@@ -88,7 +88,7 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // At once, whoever still uses it.
+        // Unmount lazily, because a process may still use the directory.
         let _ = Command::new("umount").arg("-l").arg(&self.at).status();
         let _ = std::fs::remove_dir(&self.at);
         let _ = std::fs::rename(&self.aside, &self.at);

@@ -1,4 +1,4 @@
-//! Three replicas on three members of etcd, each on a machine of its own, and what can happen to them.
+//! A highly available control plane for fault injection: three replicas and three etcd members in separate network namespaces.
 
 use std::time::Duration;
 
@@ -6,33 +6,33 @@ use rand::seq::IndexedRandom as _;
 
 use super::{ControlPlane, Machine, Timings, etcd::Etcd};
 
-/// How many there are of either.
+/// The number of replicas, and of etcd members.
 pub const SIZE: usize = 3;
 
-/// See the [module](self).
+/// The running replicas and their etcd cluster.
 pub struct Ensemble {
-    // Control planes end before their store does.
+    // Field order matters: the replicas must stop before etcd does.
     pub replicas: Vec<ControlPlane>,
     pub etcd: Etcd,
 }
 
-/// Something that goes on until it is mended.
+/// A fault that lasts until [`Ensemble::recover`]. It holds the index of a replica or of an etcd member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// kill -9 of a replica.
+    /// The replica is killed with SIGKILL.
     ReplicaKilled(usize),
-    /// A replica stands still, and does not know.
+    /// The replica is paused with SIGSTOP, which it cannot notice.
     ReplicaPaused(usize),
-    /// A replica is reached by everybody, and reaches no member of etcd.
+    /// The replica is reachable by clients, but is partitioned from all etcd members.
     ReplicaCutOff(usize),
     MemberKilled(usize),
     MemberPaused(usize),
-    /// Nobody reaches a member of etcd.
+    /// The etcd member's network link is down.
     MemberUnplugged(usize),
 }
 
 impl Fault {
-    /// Any of them, at any place.
+    /// Returns a random fault of a random replica or etcd member.
     pub fn any() -> Self {
         let at = rand::random_range(0..SIZE);
         let all = [
@@ -48,12 +48,12 @@ impl Fault {
 }
 
 impl Ensemble {
-    /// Skips the test where there is no etcd, or no network of its own is allowed.
+    /// Starts etcd and the replicas. Skips the test if etcd is missing or network namespaces are not allowed.
     pub async fn start(timings: Timings) -> Self {
         Self::start_with(timings, &[], |_| Vec::new()).await
     }
 
-    /// The same with flags for etcd, and variables for each replica.
+    /// Starts like [`Ensemble::start`], with additional etcd flags and with environment variables for each replica.
     pub async fn start_with(
         timings: Timings,
         etcd: &[&str],
@@ -71,7 +71,7 @@ impl Ensemble {
         Self { replicas, etcd }
     }
 
-    /// Lets something happen.
+    /// Injects a fault.
     pub fn strike(&mut self, fault: Fault) {
         match fault {
             Fault::ReplicaKilled(at) => self.replicas[at].kill(),
@@ -83,7 +83,7 @@ impl Ensemble {
         }
     }
 
-    /// Takes it back. What was killed starts again; it may take a while to serve.
+    /// Removes a fault. A killed process is restarted, but may not be ready yet when this returns.
     pub fn mend(&mut self, fault: Fault) {
         match fault {
             Fault::ReplicaKilled(at) => self.replicas[at].launch_again(),
@@ -122,15 +122,15 @@ impl Ensemble {
         }
     }
 
-    /// The replica that leads; waits until there is one.
+    /// Waits until a leader is elected, and returns its index.
     pub async fn leader(&self, deadline: Duration) -> usize {
-        super::eventually("a replica leads", deadline, async || {
+        super::eventually("a leader is elected", deadline, async || {
             for (at, replica) in self.replicas.iter().enumerate() {
                 if replica.metric("evenkeel_leader").await > 0.5 {
                     return Ok(at);
                 }
             }
-            Err("none does")
+            Err("no replica is the leader")
         })
         .await
     }

@@ -1,4 +1,4 @@
-//! An etcd for control planes that share a store: of one member, or of several on machines of their own.
+//! Runs etcd for control plane replicas: a single member on loopback, or several members in separate network namespaces.
 
 use std::{net::SocketAddr, process::Command};
 
@@ -6,17 +6,17 @@ use serde_json::Value;
 
 use super::{Folder, disk::Disk, free_port, machine::Machine, process::Process};
 
-/// Where a member keeps everything, in its folder.
+/// The data directory inside a member's folder.
 const DATA: &str = "data";
 
-/// A running etcd.
+/// A running etcd cluster.
 pub struct Etcd {
     pub members: Vec<Member>,
 }
 
-/// One of its processes, and what it keeps.
+/// One etcd process and its data.
 pub struct Member {
-    // Ends before its disk, its folder and its machine go.
+    // Field order matters: the process must stop before its disk, folder and network namespace are removed.
     process: Process,
     disk: Option<Disk>,
     folder: Folder,
@@ -26,18 +26,18 @@ pub struct Member {
 }
 
 impl Etcd {
-    /// One member. Skips the test when there is no etcd on this machine.
+    /// Starts a single member. Skips the test if etcd is not installed.
     pub fn start() -> Self {
         Self::start_with(&[])
     }
 
-    /// The same with further flags.
+    /// Starts a single member with additional flags.
     pub fn start_with(flags: &[&str]) -> Self {
         let loopback = || SocketAddr::from(([127, 0, 0, 1], free_port()));
         Self::start_at(vec![(loopback(), loopback(), None)], flags)
     }
 
-    /// A member on each machine, with further flags.
+    /// Starts one member on each machine, with additional flags.
     pub fn start_on(machines: Vec<Machine>, flags: &[&str]) -> Self {
         let places = machines.into_iter().map(|machine| {
             let at = |port| SocketAddr::from((machine.address, port));
@@ -85,7 +85,7 @@ impl Etcd {
         }
     }
 
-    /// The flag that puts a control plane on it.
+    /// Returns the `--store` flag that points a control plane at this cluster.
     pub fn flag(&self) -> String {
         format!("--store=etcd://{}", self.endpoints())
     }
@@ -95,17 +95,17 @@ impl Etcd {
         members.collect::<Vec<_>>().join(",")
     }
 
-    /// etcdctl, with all members to choose from.
+    /// Builds an etcdctl command with the endpoints of all members.
     pub fn command(&self, arguments: &[&str]) -> Command {
         etcdctl(&self.endpoints(), arguments)
     }
 
-    /// Runs etcdctl; `Err` is what it said.
+    /// Runs etcdctl. Returns its standard output, or its standard error if it fails.
     pub fn ctl(&self, arguments: &[&str]) -> Result<String, String> {
         run(self.command(arguments))
     }
 
-    /// The member that leads. Panics when none does.
+    /// Returns the index of the leader. Panics if there is none.
     pub fn leader(&self) -> usize {
         let status = self.status();
         let leads =
@@ -115,10 +115,10 @@ impl Etcd {
         let mut members = self.members.iter();
         members
             .position(|member| Some(member.client.to_string().as_str()) == endpoint)
-            .unwrap_or_else(|| panic!("no member of etcd leads: {status:?}"))
+            .unwrap_or_else(|| panic!("etcd has no leader: {status:?}"))
     }
 
-    /// Lets another member lead.
+    /// Transfers the leadership to member `to`.
     pub fn lead(&self, to: usize) {
         let address = self.members[to].client.to_string();
         let status = self.status();
@@ -132,12 +132,12 @@ impl Etcd {
         }
     }
 
-    /// Writes until it takes no more: give it a small quota.
+    /// Writes until the quota is exceeded. The cluster must have been started with a small quota.
     pub fn fill(&mut self) {
         self.fill_until(|_, refused| refused.contains("space exceeded"));
     }
 
-    /// Writes until there is too little room for something. `is_full` is told why the last write was refused, if it was.
+    /// Writes filler keys until `is_full` returns true. `is_full` receives the last write's error, which is empty on success.
     pub fn fill_until(&mut self, mut is_full: impl FnMut(&mut Self, &str) -> bool) {
         let value = "x".repeat(100_000);
         for number in 0..2_000 {
@@ -146,10 +146,10 @@ impl Etcd {
                 return;
             }
         }
-        panic!("etcd is never full");
+        panic!("etcd is not full after 2,000 writes");
     }
 
-    /// Takes that back, as an operator would.
+    /// Deletes the filler keys, compacts, defragments and disarms the alarm, as an operator would.
     pub fn make_room(&self) {
         let run = |arguments: &[&str]| {
             let done = self.ctl(arguments);
@@ -162,7 +162,7 @@ impl Etcd {
         run(&["alarm", "disarm"]);
     }
 
-    /// What members that answer say of themselves.
+    /// Returns the output of `etcdctl endpoint status`, one entry per member.
     pub fn status(&self) -> Vec<Value> {
         let told = self.ctl(&["endpoint", "status", "-w", "json"]);
         let told = told.unwrap_or_else(|why| panic!("{why}"));
@@ -182,7 +182,7 @@ fn etcdctl(endpoints: &str, arguments: &[&str]) -> Command {
 fn run(mut command: Command) -> Result<String, String> {
     let output = command
         .output()
-        .map_err(|error| format!("etcdctl, from the package etcd-client: {error}"))?;
+        .map_err(|error| format!("failed to run etcdctl (package etcd-client): {error}"))?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     if output.status.success() {
         Ok(text(&output.stdout))
@@ -196,24 +196,24 @@ impl Member {
         &mut self.process
     }
 
-    /// What it logged.
+    /// Returns the member's log.
     pub fn log(&self) -> String {
         self.process.log()
     }
 
-    /// Moves what it keeps to a disk of its own, and starts it there.
+    /// Moves the member's data to a dedicated [`Disk`], and restarts the member.
     pub fn move_to_disk(&mut self) {
         self.process.kill();
         self.disk = Some(Disk::over(&self.folder.path().join(DATA)));
         self.start_again();
     }
 
-    /// The disk of its own.
+    /// Returns the member's dedicated disk, if it has one.
     pub fn disk(&self) -> Option<&Disk> {
         self.disk.as_ref()
     }
 
-    /// Moves what it keeps back, and starts it again.
+    /// Moves the member's data back from its dedicated disk, and restarts the member.
     pub fn leave_disk(&mut self) {
         self.process.kill();
         if let Some(disk) = self.disk.take() {
@@ -222,16 +222,16 @@ impl Member {
         self.start_again();
     }
 
-    /// Starts it with what it kept.
+    /// Restarts the member with its existing data.
     pub fn start_again(&mut self) {
         self.process.kill();
         self.process = spawn(&self.folder, self.machine.as_ref(), &self.flags)
-            .unwrap_or_else(|error| panic!("cannot start etcd again: {error}"));
+            .unwrap_or_else(|error| panic!("failed to restart etcd: {error}"));
     }
 }
 
 fn spawn(folder: &Folder, machine: Option<&Machine>, flags: &[String]) -> std::io::Result<Process> {
-    // `ip` would be there where etcd is not.
+    // Detect a missing etcd here, because spawning `ip netns exec` would succeed without it.
     Command::new("etcd").arg("--version").output()?;
     let mut command =
         machine.map_or_else(|| Command::new("etcd"), |machine| machine.command("etcd"));

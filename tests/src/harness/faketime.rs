@@ -1,16 +1,16 @@
-//! The wall clock of one program, which a test can set while it runs: libfaketime is loaded into it. Its other clock, by which
-//! it measures, goes on as it does.
+//! Clock skew injection with libfaketime: a test can shift the wall clock of one running program. The program's monotonic
+//! clock is not affected.
 
 use std::path::{Path, PathBuf};
 
 const LIBRARY: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1";
 
-/// See the [module](self).
+/// A wall clock offset, stored in a file that libfaketime reads.
 #[derive(Clone, Debug)]
 pub struct Dial(PathBuf);
 
 impl Dial {
-    /// One that keeps its time in this file, and is right. Skips the test where the library is not there.
+    /// Creates a clock with no offset, backed by `file`. Skips the test if libfaketime is not installed.
     pub fn new(file: PathBuf) -> Self {
         if !Path::new(LIBRARY).exists() {
             super::skip::missing("faketime");
@@ -20,13 +20,13 @@ impl Dial {
         dial
     }
 
-    /// How far it is off from now on: `+1h`, `-4m`.
+    /// Sets the offset from the real time, such as `+1h` or `-4m`.
     pub fn set(&self, offset: &str) {
         let file = &self.0;
         std::fs::write(file, offset).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
     }
 
-    /// The variables with which a program goes by it.
+    /// Returns the environment variables that make a program use this clock.
     pub fn variables(&self) -> Vec<(String, String)> {
         let file = self.0.display().to_string();
         [

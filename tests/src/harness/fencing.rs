@@ -1,5 +1,5 @@
-//! Whose changes took effect, as etcd itself tells it: its log says who asked for what, on which conditions, and whether it was
-//! done; its history says in which order. So that one who led and has not noticed can be held to change nothing.
+//! Verifies leader fencing from etcd's own records: a deposed leader's writes must not take effect. etcd's request log shows
+//! each transaction's conditions and whether it succeeded, and its watch history shows the order of the changes.
 
 use std::{collections::HashMap, process::Command, time::Duration};
 
@@ -14,8 +14,8 @@ use super::{
     process::Process,
 };
 
-/// Flags with which etcd logs every request. Skips the test where it cannot: the logger that etcd has since 3.5 leaves
-/// lines out when there are many.
+/// Returns the flags that make etcd log every request. Skips the test unless etcd is version 3.4, because the logger of 3.5
+/// and later drops lines under load.
 pub fn talkative() -> [&'static str; 2] {
     let version = Command::new("etcd").arg("--version").output();
     let version = version.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
@@ -25,9 +25,9 @@ pub fn talkative() -> [&'static str; 2] {
     ["--logger=capnslog", "--log-level=debug"]
 }
 
-/// Who controllers are in managedFields.
+/// The field managers that controllers use in managedFields.
 const CONTROLLERS: [&str; 2] = [CONTROL_PLANE_MANAGER, "kube-controller-manager"];
-/// In front of what was asked for, in etcd's log.
+/// The text that precedes a request's content in etcd's log.
 const CONTENT: &str = "request content = ";
 const PREFIX: &str = "/evenkeel/";
 const LEADER: &str = "/evenkeel/leader";
@@ -35,24 +35,24 @@ const MARK: &str = "/evenkeel/mark";
 const STATE: &str = "/evenkeel/state/";
 const COMES: Duration = Duration::from_secs(30);
 
-/// Writes down what changes in etcd from now on.
+/// Records all changes in etcd from its start.
 pub struct Record {
     watch: Process,
     folder: Folder,
-    /// Who leads at the begin: the revision at which it began to.
+    /// The leader's term at the start: the revision at which the leader key was created.
     term: u64,
 }
 
-/// What was found in a record.
+/// The result of a fencing check.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// How often another one began to lead.
+    /// The number of leader changes.
     pub terms: usize,
-    /// Changes that those who led made, on the condition that they did.
+    /// The number of fenced writes that took effect within their leader's term.
     pub led: usize,
-    /// Changes that took effect after their maker's term. There may be none.
+    /// Writes that took effect after their leader's term had ended. Must be empty.
     pub late: Vec<String>,
-    /// What controllers changed without that condition. There may be none.
+    /// Controller writes that were not conditional on a term. Must be empty.
     pub free: Vec<String>,
 }
 
@@ -60,13 +60,13 @@ pub struct Findings {
 struct Change {
     revision: u64,
     key: String,
-    /// The revision of the change before it; 0: there was nothing.
+    /// The key's previous mod revision, or 0 if it did not exist.
     before: u64,
     old: Value,
     new: Value,
 }
 
-/// A write in etcd's log that was conditional on a term, and was made.
+/// A successful write in etcd's log that was conditional on a term.
 struct Led {
     key: String,
     before: u64,
@@ -77,7 +77,7 @@ impl Record {
     pub fn start(etcd: &Etcd) -> Self {
         let folder = Folder::new();
         let leader = etcd.ctl(&["get", LEADER, "-w", "json"]);
-        let leader = leader.unwrap_or_else(|why| panic!("who leads: {why}"));
+        let leader = leader.unwrap_or_else(|why| panic!("failed to get the leader key: {why}"));
         let leader: Value = serde_json::from_str(&leader).unwrap_or_default();
         let number = |at: &str| leader.pointer(at).and_then(Value::as_u64);
         let next = number("/header/revision").unwrap_or_default() + 1;
@@ -100,13 +100,13 @@ impl Record {
         }
     }
 
-    /// Ends it, and looks at it.
+    /// Stops recording, and checks the recorded changes.
     pub async fn end(self, etcd: &Etcd) -> Findings {
         let mark = self.folder.path().display().to_string();
         let put = etcd.ctl(&["put", MARK, &mark]);
-        put.unwrap_or_else(|why| panic!("the last change: {why}"));
+        put.unwrap_or_else(|why| panic!("failed to write the end marker: {why}"));
         let last = BASE64_STANDARD.encode(mark);
-        eventually("the record is whole", COMES, async || {
+        eventually("the watch has received the end marker", COMES, async || {
             let is_whole = self.watch.log().contains(&last);
             is_whole.then_some(()).ok_or("changes are missing")
         })
@@ -145,7 +145,9 @@ fn judge(mut term: u64, history: &str, log: &str) -> Findings {
         match made.get(&(key.clone(), *before)) {
             Some(of) if *of == term => findings.led += 1,
             Some(of) => {
-                let late = format!("{key} at {revision}: made in term {of}, and it was {term}");
+                let late = format!(
+                    "{key} at {revision}: written in term {of}, but the current term was {term}"
+                );
                 findings.late.push(late);
             }
             None if is_of_controllers(&change) => {
@@ -157,8 +159,8 @@ fn judge(mut term: u64, history: &str, log: &str) -> Findings {
     findings
 }
 
-/// The writes of a transaction that was conditional on a term, if they were made: etcd counts the operations that it did, and a
-/// refusal looks at one key more than there are writes.
+/// Returns the writes of a logged transaction if it was conditional on a term and succeeded. etcd logs the number of executed
+/// operations, and the failure branch reads one more key than the success branch writes.
 fn led(request: &str, content: &str) -> Vec<Led> {
     let Some((conditions, rest)) = content.split_once("success:<") else {
         return Vec::new();
@@ -192,7 +194,7 @@ fn led(request: &str, content: &str) -> Vec<Led> {
     }
 }
 
-/// What one line of `etcdctl watch` tells.
+/// Parses one line of `etcdctl watch` output.
 fn changes(line: &str) -> Vec<Change> {
     let response: Value = serde_json::from_str(line).unwrap_or_default();
     let text = |value: &Value| {
@@ -217,7 +219,7 @@ fn changes(line: &str) -> Vec<Change> {
         .collect()
 }
 
-/// Whether a controller's hand was last at an object at another time than before.
+/// Returns whether a controller made this change, judging by the latest time of the controllers' managedFields entries.
 fn is_of_controllers(change: &Change) -> bool {
     let last = |object: &Value| {
         let entries = object["metadata"]["managedFields"].as_array().cloned();
@@ -259,7 +261,7 @@ mod tests {
         const A: &str = "/evenkeel/objects/core/events/n/a";
         let log = [
             asked(5, A, 0, 1),
-            // Refused, for it looked at two keys.
+            // This transaction failed: its two operations are the reads of the failure branch.
             asked(5, A, 11, 2),
             asked(5, A, 12, 1),
             "something else".to_owned(),
@@ -277,7 +279,9 @@ mod tests {
             Findings {
                 terms: 1,
                 led: 1,
-                late: vec![format!("{A} at 14: made in term 5, and it was 12")],
+                late: vec![format!(
+                    "{A} at 14: written in term 5, but the current term was 12"
+                )],
                 free: vec![format!("{A} at 15")],
             }
         );

@@ -1,10 +1,10 @@
-//! Looks at every change of workloads' copies in simulated members, for as long as a test runs, and holds that
+//! Watches the Deployments in simulated member clusters for the whole test, and checks these invariants on every change:
 //!
-//! 1. no healthy copy goes while no other one is healthy,
-//! 2. no object that was placed goes without a Work that was deleted before: a tombstone,
-//! 3. the replicas over the fleet are never more than allowed.
+//! 1. A healthy Deployment is not deleted from a member unless it is healthy in another member.
+//! 2. A propagated object is deleted only if its Work was marked for deletion (a tombstone).
+//! 3. The total replicas over the fleet never exceed the limit.
 //!
-//! It hears of tombstones from the control plane, which may be killed meanwhile: its watch goes on where it was.
+//! Tombstones come from a watch of the control plane, which resumes if the control plane is killed and restarted.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -25,20 +25,20 @@ use crate::{
 };
 
 const WORKS: &str = "/apis/work.karmada.io/v1alpha1/works";
-/// What is there of a control plane that was killed may come late.
+/// Timeout for tombstones, which may arrive late after a control plane restart.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// What a test allows of one workload.
+/// The limits that a test sets for one workload.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Replicas over the fleet: the template's, and those of copies that are on their way out.
+    /// The maximum replicas over the fleet: those of the resource template, plus those in clusters that are being evicted.
     pub replicas: i64,
-    /// The last healthy copy may go: the test deletes the workload, or its policy wants the old copy to go first.
+    /// Whether the last healthy Deployment may be deleted, because the test deletes the workload or its policy purges first.
     pub may_end: bool,
 }
 
 impl Limits {
-    /// So many replicas, and a healthy copy all the time.
+    /// Allows at most `replicas`, and requires a healthy Deployment at all times.
     pub fn most(replicas: i64) -> Self {
         Self {
             replicas,
@@ -46,7 +46,7 @@ impl Limits {
         }
     }
 
-    /// The same while the test ends a workload.
+    /// Also allows the deletion of the last healthy Deployment.
     #[must_use]
     pub fn ending(self) -> Self {
         Self {
@@ -56,7 +56,7 @@ impl Limits {
     }
 }
 
-/// Placed objects and tombstones, each as (cluster, name of the Work).
+/// Propagated objects or tombstones, each as (cluster, Work name).
 type Names = HashSet<(String, String)>;
 
 struct Scene {
@@ -68,15 +68,15 @@ struct Scene {
     findings: Mutex<Vec<String>>,
 }
 
-/// The running look-out. Dropped without [`Witness::agrees`], it says nothing.
+/// A running invariant check. Violations are reported only by [`InvariantChecker::assert_holds`], not on drop.
 pub struct Witness {
     scene: Arc<Scene>,
-    // Ends them when it is dropped.
+    // Dropping the set aborts the tasks.
     _tasks: JoinSet<()>,
 }
 
 impl Witness {
-    /// Begins to look at the Deployment of this name in these members; at nothing where one of them is real.
+    /// Starts to check the Deployment `name` in `members`. Checks nothing if any member is a real cluster.
     pub fn start<'a>(
         control_plane: &ControlPlane,
         members: impl IntoIterator<Item = &'a Target>,
@@ -88,7 +88,7 @@ impl Witness {
         Self::of(control_plane, members, Scope::object(&key), limits)
     }
 
-    /// The same for all Deployments of a namespace, each within the same limits.
+    /// Starts to check all Deployments of a namespace, each against the same limits.
     pub fn over<'a>(
         control_plane: &ControlPlane,
         members: impl IntoIterator<Item = &'a Target>,
@@ -131,16 +131,16 @@ impl Witness {
         }
     }
 
-    /// What is allowed from now on.
+    /// Replaces the limits.
     pub fn allow(&self, limits: Limits) {
         *self.scene.limits.lock() = limits;
     }
 
-    /// Panics if something was seen that must not be.
+    /// Panics if an invariant has been violated.
     pub async fn agrees(&self) {
         let scene = &self.scene;
         eventually(
-            "everything that went has a tombstone",
+            "every deleted object has a Work that was marked for deletion",
             PATIENCE,
             async || {
                 let tombstones = scene.tombstones.lock();
@@ -177,7 +177,7 @@ fn is_healthy(copy: &Value) -> bool {
 }
 
 impl Scene {
-    /// Looks at every change in one member.
+    /// Checks every change in one member.
     async fn follow(self: Arc<Self>, index: usize) {
         let (name, store) = &self.members[index];
         let (_, mut watch) = store.list_and_watch(&self.scope);
@@ -206,7 +206,7 @@ impl Scene {
         let mut others = self.members.iter().filter(|(name, _)| name != member);
         let kept = others.any(|(_, store)| self::copy(store, key).as_ref().is_some_and(is_healthy));
         if !kept {
-            self.finds(format!("{member} loses the last healthy copy: {copy}"));
+            self.finds(format!("{member} lost the last healthy Deployment: {copy}"));
         }
     }
 
@@ -218,7 +218,7 @@ impl Scene {
         if all > most {
             let name = key.name();
             self.finds(format!(
-                "{name}: {all} replicas over the fleet, and {most} are allowed"
+                "{name}: {all} replicas over the fleet, but the limit is {most}"
             ));
         }
     }
@@ -230,11 +230,11 @@ impl Scene {
         }
     }
 
-    /// Hears of Works that are deleted, through every restart of the control plane.
+    /// Collects the Works that are marked for deletion, across restarts of the control plane.
     async fn hear(self: Arc<Self>, endpoint: Endpoint) {
         let mut at = None::<String>;
         loop {
-            // A connection that broke is made anew a moment later.
+            // Reconnect shortly after any error.
             let _ = self.session(&endpoint, &mut at).await;
             tokio::time::sleep(Duration::from_millis(50)).await;
         }

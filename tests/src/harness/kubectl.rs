@@ -1,4 +1,4 @@
-//! kubectl, as a person would run it.
+//! Runs kubectl as a user would.
 
 use std::{
     path::{Path, PathBuf},
@@ -8,17 +8,17 @@ use std::{
 
 use tokio::{io::AsyncWriteExt, process::Command};
 
-/// No command of the tests takes longer.
+/// Timeout of one command.
 const DEADLINE: Duration = Duration::from_mins(1);
 
-/// kubectl with a kubeconfig and a cache of its own.
+/// kubectl with its own kubeconfig and cache.
 #[derive(Clone, Debug)]
 pub struct Kubectl {
     kubeconfig: PathBuf,
     home: PathBuf,
 }
 
-/// What a command printed, and how it ended.
+/// The exit code and output of a command.
 #[derive(Clone, Debug)]
 pub struct Printed {
     pub code: Option<i32>,
@@ -27,7 +27,7 @@ pub struct Printed {
 }
 
 impl Kubectl {
-    /// `home` takes the discovery cache.
+    /// Creates a runner that keeps its discovery cache in `home`. Skips the test if kubectl is not installed.
     pub fn new(kubeconfig: &Path, home: &Path) -> Self {
         super::skip::require_program("kubectl");
         Self {
@@ -36,22 +36,22 @@ impl Kubectl {
         }
     }
 
-    /// Runs a command with this standard input. Panics when it does not end in time.
+    /// Runs a command with `input` as its standard input. Panics on a timeout.
     pub async fn run_with(&self, arguments: &[&str], input: &str) -> Printed {
         let mut child = self
             .command(arguments)
             .stdin(Stdio::piped())
             .spawn()
-            .unwrap_or_else(|error| panic!("cannot run kubectl: {error}"));
+            .unwrap_or_else(|error| panic!("failed to run kubectl: {error}"));
         if let Some(mut stdin) = child.stdin.take() {
-            // kubectl may end before it read all.
+            // kubectl may exit before it has read all input.
             let _ = stdin.write_all(input.as_bytes()).await;
         }
         let output = tokio::time::timeout(DEADLINE, child.wait_with_output())
             .await
             .unwrap_or_else(|_| {
                 panic!(
-                    "kubectl {}: not done within {DEADLINE:?}",
+                    "kubectl {}: timed out after {DEADLINE:?}",
                     arguments.join(" ")
                 )
             })
@@ -67,7 +67,7 @@ impl Kubectl {
         self.run_with(arguments, "").await
     }
 
-    /// What a command that succeeds prints. Panics when it fails.
+    /// Runs a command and returns its standard output. Panics if it fails.
     pub async fn ok(&self, arguments: &[&str]) -> String {
         self.ok_with(arguments, "").await
     }
@@ -84,7 +84,7 @@ impl Kubectl {
         printed.stdout
     }
 
-    /// What a command that fails says on standard error. Panics when it succeeds.
+    /// Runs a command and returns its standard error. Panics if it succeeds.
     pub async fn fails(&self, arguments: &[&str]) -> String {
         let printed = self.run(arguments).await;
         assert_ne!(
@@ -97,7 +97,7 @@ impl Kubectl {
         printed.stderr
     }
 
-    /// A command that goes on until it is dropped (`get -w`), with its output piped.
+    /// Builds a command with piped output that is killed on drop, for example for `get -w`.
     pub fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new("kubectl");
         command

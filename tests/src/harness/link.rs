@@ -1,4 +1,4 @@
-//! A way between two programs that can be cut, or swallow what is sent.
+//! A TCP proxy between two programs that can refuse, hang or delay connections.
 
 use std::net::SocketAddr;
 
@@ -7,7 +7,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::member::front::{self, Network};
 
-/// Ends with its handle.
+/// A running proxy. It stops when it is dropped.
 pub struct Link {
     pub address: SocketAddr,
     network: watch::Sender<Network>,
@@ -15,10 +15,11 @@ pub struct Link {
 }
 
 impl Link {
-    /// Whatever connects to its address comes to `target`.
+    /// Starts a proxy that forwards connections to `target`.
     pub async fn to(target: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await;
-        let listener = listener.unwrap_or_else(|error| panic!("no port for a link: {error}"));
+        let listener =
+            listener.unwrap_or_else(|error| panic!("failed to bind the proxy's port: {error}"));
         let address = listener
             .local_addr()
             .unwrap_or_else(|error| panic!("{error}"));

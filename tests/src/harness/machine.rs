@@ -1,22 +1,22 @@
-//! Machines of one test: network namespaces on a bridge, that can be unplugged and cut off from one another while programs run
-//! on them. They are gone with the last handle; what a killed test left behind, the next one removes.
+//! Simulated machines: network namespaces on a bridge, which a test can disconnect or partition while programs run in them.
+//! They are removed on drop. The next test removes those that a killed test left behind.
 
 use std::{net::Ipv4Addr, process::Command, sync::Arc};
 
-/// Names begin with this, and the process that made them.
+/// The prefix of namespace and bridge names, which is followed by the ID of the process that created them.
 const PREFIX: &str = "ek";
 
-/// See the [module](self).
+/// A network namespace with one address on the test's bridge.
 pub struct Machine {
     name: String,
     pub address: Ipv4Addr,
-    /// Goes after the last machine.
+    /// The bridge is removed with the last machine.
     _bridge: Arc<Bridge>,
 }
 
 struct Bridge(String);
 
-/// Runs `ip`; `Err` is what it said.
+/// Runs `ip`. Returns its standard output, or its standard error if it fails.
 fn ip(arguments: &str) -> Result<String, String> {
     let output = Command::new("ip")
         .args(arguments.split_whitespace())
@@ -30,8 +30,8 @@ fn ip(arguments: &str) -> Result<String, String> {
 }
 
 impl Machine {
-    /// So many, that reach one another and are reached from here. One call for each test process. Skips the test where
-    /// that is not allowed.
+    /// Creates `count` machines that are reachable from each other and from the test. Call this at most once per test process.
+    /// Skips the test if network namespaces are not allowed.
     pub fn network(count: u8) -> Vec<Self> {
         super::skip::require_program("ip");
         Self::try_network(count).unwrap_or_else(|why| {
@@ -70,20 +70,20 @@ impl Machine {
             .collect()
     }
 
-    /// A program that will run on it.
+    /// Builds a command that runs `program` on this machine.
     pub fn command(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &self.name]).arg(program);
         command
     }
 
-    /// Pulls its cable, or puts it back.
+    /// Sets the machine's network link up or down.
     pub fn set_plugged(&self, plugged: bool) {
         let state = if plugged { "up" } else { "down" };
         ip(&format!("link set {} {state}", self.name)).unwrap_or_else(|why| panic!("{why}"));
     }
 
-    /// Whether this one and another hear of each other.
+    /// Partitions this machine from `other` in both directions, or removes the partition.
     pub fn set_reaches(&self, other: &Self, reaches: bool) {
         let change = if reaches { "del" } else { "add" };
         for (from, to) in [(self, other), (other, self)] {
@@ -106,12 +106,12 @@ impl Drop for Bridge {
 }
 
 fn remove(machine: &str) {
-    // With the namespace its end of the cable would go too, but later.
+    // Deleting the namespace would also delete the veth pair, but only asynchronously.
     let _ = ip(&format!("link del {machine}"));
     let _ = ip(&format!("netns del {machine}"));
 }
 
-/// Removes what belongs to tests that are gone.
+/// Removes the namespaces and bridges of test processes that have exited.
 fn clear_up() {
     let is_gone = |name: &str| {
         let process = name.strip_prefix(PREFIX)?.split('m').next()?;

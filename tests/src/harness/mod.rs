@@ -1,9 +1,9 @@
-//! Runs the two programs, members and kubectl for end-to-end tests. Everything lives in one temporary folder, every
-//! wait has a deadline, and whatever was started ends when its handle is dropped. When a test fails, the ends of the
-//! programs' logs are shown.
+//! End-to-end test harness: runs control planes, agents, member clusters and kubectl. All files are in temporary folders,
+//! every wait has a deadline, and every process stops when its handle is dropped. A failing test prints the tail of each
+//! process's log.
 //!
-//! [`target::Target::real`] is a real Kubernetes member. `EVENKEEL_TEST_KUBECONFIG` names the kubeconfig of another cluster,
-//! which [`target::Target::start`] then hands out in place of a simulated member, and [`server::Server::start`] in place of a control plane.
+//! [`target::Target::real`] returns a real Kubernetes member. If `EVENKEEL_TEST_KUBECONFIG` names a kubeconfig, its cluster
+//! replaces the simulated member of [`target::Target::start`] and the control plane of [`server::Server::start`].
 
 pub mod agent;
 pub mod control_plane;
@@ -40,17 +40,17 @@ pub use server::{Case, On, Server};
 pub use target::Target;
 pub use wait::{eventually, throughout};
 
-/// The folder of one test.
+/// A temporary folder that is removed on drop.
 pub struct Folder(tempfile::TempDir);
 
 impl Folder {
-    /// Panics when the machine has no room for it.
+    /// Creates the folder. Panics if that fails.
     pub fn new() -> Self {
         Self(
             tempfile::Builder::new()
                 .prefix("evenkeel-")
                 .tempdir()
-                .unwrap_or_else(|error| panic!("no temporary folder: {error}")),
+                .unwrap_or_else(|error| panic!("failed to create a temporary folder: {error}")),
         )
     }
 
@@ -58,7 +58,7 @@ impl Folder {
         self.0.path()
     }
 
-    /// Writes a file that only this user may read, and says where it is.
+    /// Writes a file in the folder, and returns its path.
     pub fn write(&self, name: &str, content: &str) -> PathBuf {
         let path = self.path().join(name);
         std::fs::write(&path, content)
@@ -73,8 +73,8 @@ impl Default for Folder {
     }
 }
 
-/// A port of the loopback interface that nobody listens on, from below the range that the system gives to listeners and
-/// connections by itself: none of those takes it before it is used, or while a program that is started again is away.
+/// Returns a free loopback port below the ephemeral range. The kernel therefore never assigns it to another socket before
+/// the program binds it, or while the program restarts.
 pub fn free_port() -> u16 {
     (0..100)
         .map(|_| rand::random_range(20_000..30_000))

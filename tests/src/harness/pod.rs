@@ -1,5 +1,5 @@
-//! A program with the surroundings of a pod: what it knows of its cluster are the files and variables of a service
-//! account. The files are in a mount namespace of its own, where `unshare` may make one.
+//! Runs a program with a pod's in-cluster configuration: the files and environment variables of a service account. The
+//! files are in a private mount namespace, which `unshare` must be allowed to create.
 
 use std::{path::Path, process::Command};
 
@@ -11,21 +11,21 @@ use super::{Folder, Target};
 use crate::real::objects::Objects;
 
 const MOUNTED: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-/// Puts the files of $1 into the folder $2, and goes on as the rest says.
+/// A shell script that copies the files of $1 into the folder $2, and then executes the remaining arguments.
 const ENTER: &str =
     r#"mount -t tmpfs none /var/run && mkdir -p "$2" && cp "$1"/* "$2" && shift 2 && exec "$@""#;
 
-/// What a pod is given of its service account.
+/// The credentials and API server address that a pod receives for its service account.
 pub struct ServiceAccount {
     files: Folder,
-    /// To try what it may do.
+    /// A kubeconfig with the same token, for testing the account's permissions.
     pub kubeconfig: String,
     host: String,
     port: u16,
 }
 
 impl ServiceAccount {
-    /// Skips the test unless this machine lets a process have the files of a pod.
+    /// Skips the test unless this machine allows a private mount namespace.
     pub fn require_mount_namespace() {
         let tried = Command::new("unshare")
             .args([
@@ -43,12 +43,12 @@ impl ServiceAccount {
         }
     }
 
-    /// That of an account in the member, with a new token.
+    /// Requests a new token for a service account in the member.
     pub async fn of(target: &Target, namespace: &str, name: &str) -> Self {
         Self::in_cluster(&target.admin_kubeconfig, namespace, name).await
     }
 
-    /// The same in the cluster of an administrator's kubeconfig.
+    /// Requests a new token for a service account in the cluster of the admin kubeconfig at `path`.
     pub async fn in_cluster(path: &Path, namespace: &str, name: &str) -> Self {
         let read = Kubeconfig::read_from(path).unwrap_or_else(|error| panic!("{error}"));
         let config = kube::Config::from_custom_kubeconfig(read, &KubeConfigOptions::default())
@@ -86,7 +86,7 @@ impl ServiceAccount {
         }
     }
 
-    /// Runs a program in these surroundings.
+    /// Builds a command that runs `program` with this in-cluster configuration.
     pub fn command(&self, program: &Path) -> Command {
         let mut command = Command::new("unshare");
         command

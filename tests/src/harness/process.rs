@@ -1,4 +1,4 @@
-//! The programs under test: started with their output in a file, ended when dropped, told about when a test fails.
+//! Child processes under test. Each logs to a file, is killed on drop, and prints the tail of its log if the test fails.
 
 use std::{
     fs::{self, File},
@@ -10,12 +10,12 @@ use std::{
 
 use super::wait::eventually;
 
-/// How much of a log is shown when a test fails.
+/// The number of bytes of a log that a failing test prints.
 const TAIL: u64 = 8 * 1024;
 
-/// Where the workspace's programs are: `EVENKEEL_BIN_DIR`, or beside the test itself.
+/// Returns the path of a workspace binary, in `EVENKEEL_BIN_DIR` or next to the test binary.
 ///
-/// Panics with what to do when the program was not built.
+/// Panics with build instructions if the binary does not exist.
 pub fn program(name: &str) -> PathBuf {
     let folder = std::env::var_os("EVENKEEL_BIN_DIR").map_or_else(
         || {
@@ -32,7 +32,7 @@ pub fn program(name: &str) -> PathBuf {
     let path = folder.join(name);
     assert!(
         path.is_file(),
-        "{} is not there: run `cargo build --workspace --bins` first",
+        "{} does not exist: run `cargo build --workspace --bins` first",
         path.display()
     );
     path
@@ -65,7 +65,7 @@ impl Process {
         self.child.id()
     }
 
-    /// Its exit status once it has ended.
+    /// Returns the exit status if the process has exited.
     pub fn ended(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().ok().flatten()
     }
@@ -76,7 +76,7 @@ impl Process {
             .unwrap_or_default()
     }
 
-    /// kill -9.
+    /// Kills the process with SIGKILL.
     pub fn kill(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
@@ -91,14 +91,14 @@ impl Process {
             .status();
         assert!(
             sent.is_ok_and(|status| status.success()),
-            "cannot send {signal} to {}",
+            "failed to send {signal} to {}",
             self.name
         );
         let sent = tokio::time::Instant::now();
         while signal == "STOP" && !self.is_stopped() {
             assert!(
                 sent.elapsed() < Duration::from_secs(30),
-                "{} does not stop",
+                "{} did not stop after SIGSTOP",
                 self.name
             );
             std::thread::yield_now();
@@ -115,19 +115,19 @@ impl Process {
         })
     }
 
-    /// Asks it to end and waits until it has.
+    /// Sends SIGTERM, and waits until the process has exited.
     pub async fn terminate(&mut self, deadline: Duration) -> ExitStatus {
         self.signal("TERM");
         let name = self.name.clone();
         eventually(
-            &format!("{name} ends after SIGTERM"),
+            &format!("{name} exits after SIGTERM"),
             deadline,
             async || self.ended().ok_or("still running"),
         )
         .await
     }
 
-    /// Resident memory in bytes.
+    /// Returns the resident memory in bytes.
     pub fn resident(&self) -> u64 {
         resident(self.pid()).unwrap_or(0)
     }
@@ -143,7 +143,7 @@ impl Drop for Process {
                 tail(&self.log).unwrap_or_default()
             );
         } else if let Some((_, place)) = self.log().split_once(" panicked at ") {
-            // A program outlives the panic of a request or of a controller's turn. A test does not.
+            // The programs survive a panic in a request handler or a reconcile, but it must fail the test.
             panic!("{} panicked at {place:.2000}", self.name);
         }
     }
@@ -158,12 +158,12 @@ fn tail(path: &Path) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Resident memory of a process in bytes.
+/// Returns the resident memory of a process in bytes.
 pub fn resident(pid: u32) -> Option<u64> {
     bytes_of(pid, "VmRSS:")
 }
 
-/// The most memory that a process ever had resident, in bytes.
+/// Returns the peak resident memory of a process in bytes.
 pub fn peak_resident(pid: u32) -> Option<u64> {
     bytes_of(pid, "VmHWM:")
 }
@@ -179,10 +179,10 @@ fn bytes_of(pid: u32, field: &str) -> Option<u64> {
         .map(|kilobytes| kilobytes * 1024)
 }
 
-/// Processor time that a process has used.
+/// Returns the CPU time that a process has used.
 pub fn processor_time(pid: u32) -> Option<Duration> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The name, in parentheses, may hold spaces: count from behind it. Fields 14 and 15 are ticks of 10 ms.
+    // The name in parentheses may contain spaces, so count fields after it. Fields 14 and 15 are ticks of 10 ms.
     let fields = stat
         .rsplit_once(')')?
         .1

@@ -1,4 +1,4 @@
-//! Gives a test agent exactly the rights of the shipped manifest.
+//! Gives a test agent exactly the RBAC permissions of the shipped manifest.
 
 use std::{path::Path, time::Duration};
 
@@ -19,7 +19,7 @@ pub struct AgentRights {
 }
 
 /// Creates the service account, roles and bindings of `deploy/agent.yaml` in the cluster of an administrator's kubeconfig.
-/// They get names of their own, so that tests can share a cluster, even with an installed agent.
+/// The objects get unique names, so that tests can share a cluster, even with an installed agent.
 pub async fn install(admin: &Path) -> AgentRights {
     let objects = Objects(client_of(admin).await);
     let account = format!("evenkeel-test-agent-{:08x}", rand::random::<u32>());
@@ -60,7 +60,7 @@ pub async fn install(admin: &Path) -> AgentRights {
         .kubeconfig;
     let folder = Folder::new();
     let agent = Objects(client_of(&folder.write("kubeconfig", &kubeconfig)).await);
-    // Authorizers learn of the bindings from watches.
+    // Authorizers learn of the bindings from watches, so wait until the bindings take effect.
     let attributes = [
         json!({"resourceAttributes": {"verb": "create", "resource": "configmaps"}}),
         json!({"nonResourceAttributes": {"verb": "get", "path": "/readyz"}}),
@@ -68,7 +68,7 @@ pub async fn install(admin: &Path) -> AgentRights {
     for spec in attributes {
         let review = json!({"apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview", "spec": spec});
         eventually(
-            "the agent's rights take effect",
+            "the agent's permissions take effect",
             Duration::from_secs(30),
             async || {
                 let path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";

@@ -1,5 +1,5 @@
-//! The API server that clients are tried against: a control plane of the test's own, or the real one that
-//! `EVENKEEL_TEST_KUBECONFIG` names. What is expected must hold on both.
+//! The API server for client compatibility tests: the test's own control plane, or the kube-apiserver that
+//! `EVENKEEL_TEST_KUBECONFIG` names. Expectations must hold on both.
 
 use std::{
     ffi::OsString,
@@ -17,21 +17,21 @@ use super::{
 };
 use crate::real::{Cleanup, objects::Objects};
 
-/// No step of a script takes longer.
+/// Timeout of one script step.
 const STEP: Duration = Duration::from_mins(1);
-/// Scripts that run at once.
+/// The number of scripts that run concurrently.
 const AT_ONCE: usize = 4;
 
-/// Where a case holds.
+/// The API servers that a case applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum On {
     /// Every API server.
     Any,
-    /// Ours alone: the real one serves or runs more.
+    /// Only Evenkeel, because a real cluster serves more kinds or runs more controllers.
     Ours,
 }
 
-/// One row of a table: a name, and a script as [`transcript`] reads it. It runs in a folder and a namespace of its own.
+/// A named script in the [`transcript`] format. It runs in its own folder and namespace.
 #[derive(Clone, Copy, Debug)]
 pub struct Case {
     pub name: &'static str,
@@ -39,7 +39,7 @@ pub struct Case {
     pub script: &'static str,
 }
 
-/// An API server.
+/// The API server under test.
 pub struct Server {
     own: Option<ControlPlane>,
     cleanup: Option<Cleanup>,
@@ -49,7 +49,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// The real one, if one is named, or else a control plane.
+    /// Uses the cluster that `EVENKEEL_TEST_KUBECONFIG` names, or else starts a control plane.
     pub async fn start() -> Self {
         let folder = Folder::new();
         if let Some(path) = std::env::var_os(REAL).map(PathBuf::from) {
@@ -71,14 +71,14 @@ impl Server {
         }
     }
 
-    /// Sets a variable that scripts see.
+    /// Sets an environment variable for the scripts.
     #[must_use]
     pub fn with_variable(mut self, name: &'static str, value: impl Into<OsString>) -> Self {
         self.variables.push((name, value.into()));
         self
     }
 
-    /// The control plane, where it is one.
+    /// Returns the control plane, or `None` if the server is a real cluster.
     pub fn own(&mut self) -> Option<&mut ControlPlane> {
         self.own.as_mut()
     }
@@ -87,17 +87,17 @@ impl Server {
         &self.kubeconfig
     }
 
-    /// A folder of the test's own.
+    /// Returns the test's temporary folder.
     pub fn folder(&self) -> &Folder {
         &self.folder
     }
 
-    /// A client of the administrator.
+    /// Returns a kube client with the administrator's credentials.
     pub async fn client(&self) -> kube::Client {
         client_of(&self.kubeconfig).await
     }
 
-    /// A new namespace, ready for pods. It ends with the test.
+    /// Creates a namespace that accepts pods, and returns its name. It is deleted at the end of the test.
     pub async fn namespace(&self) -> String {
         let name = format!("test-{:08x}", rand::random::<u32>());
         let objects = Objects(self.client().await);
@@ -111,7 +111,7 @@ impl Server {
             cleanup.add(&format!("/api/v1/namespaces/{name}"));
             let account = format!("/api/v1/namespaces/{name}/serviceaccounts/default");
             eventually(
-                "the namespace has its account",
+                "the namespace has its default service account",
                 STEP,
                 async || match objects.get(&account).await {
                     Ok(Some(_)) => Ok(()),
@@ -128,7 +128,7 @@ impl Server {
         Kubectl::new(&self.kubeconfig, self.folder.path())
     }
 
-    /// Runs a table of scripts with kubectl, several at once. Panics with every case that did not go as expected.
+    /// Runs a table of kubectl scripts concurrently. Panics with a report of every failed case.
     pub async fn tell(&self, cases: &[Case]) {
         let failed = futures::stream::iter(cases)
             .map(|case| self.case(case))
@@ -139,7 +139,7 @@ impl Server {
         assert!(failed.is_empty(), "\n{}", failed.join("\n"));
     }
 
-    /// What went otherwise in a case.
+    /// Runs one case, and returns a report if it fails.
     async fn case(&self, case: &Case) -> Option<String> {
         if self.own.is_none() && case.on == On::Ours {
             return None;
@@ -159,11 +159,11 @@ impl Server {
                 .collect::<Vec<_>>();
             if code != Some(step.code) || !transcript::matches(&expected, &text) {
                 failed.push(format!(
-                    "    $ {}\n--- expected: {}\n{}\n--- it was: {}\n{}\n",
+                    "    $ {}\n--- expected: {}\n{}\n--- actual: {}\n{}\n",
                     step.command,
                     step.code,
                     expected.join("\n"),
-                    code.map_or("ended by a signal".into(), |code| code.to_string()),
+                    code.map_or("killed by a signal".into(), |code| code.to_string()),
                     text.trim_end(),
                 ));
             }
@@ -171,7 +171,7 @@ impl Server {
         (!failed.is_empty()).then(|| format!("=== {}\n{}", case.name, failed.concat()))
     }
 
-    /// The kubeconfig with this namespace in its current context.
+    /// Writes a copy of the kubeconfig whose contexts use `namespace`.
     fn write_kubeconfig(&self, path: &Path, namespace: &str) {
         let write = || -> Result<(), Box<dyn std::error::Error>> {
             let mut config = kube::config::Kubeconfig::read_from(&self.kubeconfig)?;
@@ -185,7 +185,7 @@ impl Server {
         write().unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     }
 
-    /// Runs one command and gives its exit code and all that it printed.
+    /// Runs one command, and returns its exit code and its combined output.
     async fn run(&self, command: &str, folder: &Path, namespace: &str) -> (Option<i32>, String) {
         let run = async {
             let path = folder.join(".printed");
@@ -211,7 +211,7 @@ impl Server {
         };
         tokio::time::timeout(STEP, run)
             .await
-            .unwrap_or_else(|_| panic!("{command}: not done within {STEP:?}"))
+            .unwrap_or_else(|_| panic!("{command}: timed out after {STEP:?}"))
             .unwrap_or_else(|error| panic!("{command}: {error}"))
     }
 }

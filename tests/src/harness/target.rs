@@ -1,4 +1,4 @@
-//! A member to test against: a simulated one or a real one. Its agent has the rights of the shipped manifest.
+//! A simulated or real member cluster for tests. Its agent has the RBAC permissions of the shipped manifest.
 
 use std::{net::SocketAddr, path::PathBuf};
 
@@ -18,16 +18,16 @@ const SHARED: &str = "EVENKEEL_TEST_MEMBERS";
 
 /// A member cluster.
 pub struct Target {
-    /// The name under which it joins.
+    /// The cluster name that it registers with.
     pub name: String,
     /// The agent's kubeconfig.
     pub kubeconfig: PathBuf,
     pub admin_kubeconfig: PathBuf,
     /// The administrator's client.
     pub client: kube::Client,
-    /// A namespace of the test's own, unique. It ends with the test.
+    /// A unique namespace for the test. It is deleted at the end of the test.
     pub namespace: String,
-    /// A proxy in front of a real member that the test is to break.
+    /// The fault injection proxy in front of a real member.
     gate: Option<Box<Gate>>,
     backend: Backend,
     folder: Folder,
@@ -35,22 +35,22 @@ pub struct Target {
 
 enum Backend {
     Simulated(Box<Member>),
-    /// A real cluster of the test's own.
+    /// A real cluster that this test started.
     Own(Box<Kubernetes>),
     /// A real cluster that outlives the test.
     Shared(Cleanup),
 }
 
-/// Where and how a member is reached without a kubeconfig.
+/// The address and credentials of a member, for use without a kubeconfig.
 pub struct Door<'a> {
     pub address: SocketAddr,
     pub token: &'a str,
-    /// PEM.
+    /// The CA certificate as PEM.
     pub authority: &'a str,
 }
 
 impl Target {
-    /// The cluster that `EVENKEEL_TEST_KUBECONFIG` names, or else a simulated one.
+    /// Uses the cluster that `EVENKEEL_TEST_KUBECONFIG` names, or else starts a simulated one.
     pub async fn start(name: &str) -> Self {
         match std::env::var_os(REAL) {
             Some(_) => Self::real(name, 0).await,
@@ -58,12 +58,12 @@ impl Target {
         }
     }
 
-    /// The same, for tests that break its network and its health.
+    /// Starts like [`Target::start`], for tests that inject network or health faults.
     pub async fn breakable(name: &str) -> Self {
         Self::start(name).await.with_gate().await
     }
 
-    /// Real member 0 or 1 of those that all tests share. A test that runs without `tests/run.sh` starts its own.
+    /// Uses the shared real member `index` (0 or 1). A test that runs without `tests/run.sh` starts its own cluster.
     pub async fn real(name: &str, index: usize) -> Self {
         let external = std::env::var_os(REAL)
             .filter(|_| index == 0)
@@ -83,7 +83,7 @@ impl Target {
         }
     }
 
-    /// A real member that no other test uses.
+    /// Starts a real member that no other test uses.
     pub async fn dedicated(name: &str) -> Self {
         let cluster =
             Kubernetes::start(name, &MemberOptions::small(name, "eu-west-1").population).await;
@@ -91,12 +91,12 @@ impl Target {
         Self::with(name, Backend::Own(Box::new(cluster)), path, Folder::new()).await
     }
 
-    /// A simulated one in any case: for tests that need many members, or one that stands still.
+    /// Always starts a simulated member, for tests that need many members or that freeze its controllers.
     pub async fn simulated(name: &str, region: &str) -> Self {
         Self::populated(name, MemberOptions::small(name, region).population).await
     }
 
-    /// A simulated one of a given size.
+    /// Starts a simulated member with the given nodes and pods.
     pub async fn populated(name: &str, population: Population) -> Self {
         let options = MemberOptions {
             population,
@@ -104,7 +104,7 @@ impl Target {
         };
         let member = Member::start(options)
             .await
-            .unwrap_or_else(|error| panic!("member {name}: {error}"));
+            .unwrap_or_else(|error| panic!("failed to start member {name}: {error}"));
         let folder = Folder::new();
         let admin = folder.write("admin.kubeconfig", &member.kubeconfig());
         Self::with(name, Backend::Simulated(Box::new(member)), admin, folder).await
@@ -129,11 +129,13 @@ impl Target {
         target
     }
 
-    /// Puts a proxy that can be broken in front of a real member. A simulated one has its own.
+    /// Puts a fault injection proxy in front of a real member. A simulated member already has one.
     pub async fn with_gate(mut self) -> Self {
         if !self.is_simulated() {
             let gate = Gate::open(&self.kubeconfig).await;
-            let gate = gate.unwrap_or_else(|error| panic!("a gate before {}: {error}", self.name));
+            let gate = gate.unwrap_or_else(|error| {
+                panic!("failed to start a proxy for {}: {error}", self.name)
+            });
             self.kubeconfig = self
                 .folder
                 .write("gate.kubeconfig", &gate.kubeconfig(&self.name));
@@ -146,7 +148,7 @@ impl Target {
         matches!(self.backend, Backend::Simulated(_))
     }
 
-    /// The simulated member. Panics on a real one: ask only where [`Target::simulated`] made it.
+    /// Returns the simulated member. Panics for a real one, so use it only after [`Target::simulated`].
     pub fn member(&self) -> &Member {
         match &self.backend {
             Backend::Simulated(member) => member,
@@ -154,7 +156,7 @@ impl Target {
         }
     }
 
-    /// The cluster that [`Target::dedicated`] started.
+    /// Returns the cluster that [`Target::dedicated`] started.
     pub fn kubernetes(&mut self) -> &mut Kubernetes {
         match &mut self.backend {
             Backend::Own(cluster) => cluster,
@@ -162,7 +164,7 @@ impl Target {
         }
     }
 
-    /// What breaks it. Panics on a real one without a gate.
+    /// Returns the fault injection switches. Panics for a real member without a proxy.
     pub fn switches(&self) -> &Switches {
         match &self.gate {
             Some(gate) => &gate.switches,
@@ -170,7 +172,7 @@ impl Target {
         }
     }
 
-    /// Where it is reached. Panics where [`Target::switches`] does.
+    /// Returns the member's address and credentials. Panics for a real member without a proxy.
     pub fn door(&self) -> Door<'_> {
         match &self.gate {
             Some(gate) => Door {
@@ -186,24 +188,24 @@ impl Target {
         }
     }
 
-    /// Deletes one more namespace from a shared cluster at the end.
+    /// Registers another namespace for deletion from a shared cluster at the end of the test.
     pub fn look_after(&self, namespace: &str) {
         self.take_away(&format!("/api/v1/namespaces/{namespace}"));
     }
 
-    /// Deletes an object from a shared cluster at the end, by its path.
+    /// Registers the object at `path` for deletion from a shared cluster at the end of the test.
     pub fn take_away(&self, path: &str) {
         if let Backend::Shared(cleanup) = &self.backend {
             cleanup.add(path);
         }
     }
 
-    /// The administrator's kubectl.
+    /// Returns a kubectl with the administrator's credentials.
     pub fn kubectl(&self) -> Kubectl {
         Kubectl::new(&self.admin_kubeconfig, self.folder.path())
     }
 
-    /// Makes the test's namespace in the member.
+    /// Creates the test's namespace in the member.
     pub async fn create_namespace(&self) {
         let namespace = Namespace {
             metadata: ObjectMeta {
@@ -215,6 +217,8 @@ impl Target {
         Api::<Namespace>::all(self.client.clone())
             .create(&PostParams::default(), &namespace)
             .await
-            .unwrap_or_else(|error| panic!("namespace {}: {error}", self.namespace));
+            .unwrap_or_else(|error| {
+                panic!("failed to create namespace {}: {error}", self.namespace)
+            });
     }
 }

@@ -1,4 +1,4 @@
-//! Tests that read like a terminal: commands, what they print, and how they end.
+//! Tests that are written as terminal transcripts: commands, their output and their exit codes.
 //!
 //! ```text
 //! $ kubectl create configmap settings --from-literal=a=1
@@ -13,13 +13,13 @@
 //! error: failed to create configmap: configmaps "settings" already exists
 //! ```
 //!
-//! 1. `$` starts a command for bash, `>` goes on with it.
-//! 2. `? N` says how it ends; without it, with 0.
-//! 3. The other lines are what it prints, standard error among the output. `...` alone stands for any number of lines,
-//!    `[..]` for anything within a line. How many spaces part two words does not matter; those before the first do.
+//! 1. `$` starts a bash command, and `>` continues it.
+//! 2. `? N` gives the expected exit code. The default is 0.
+//! 3. All other lines are the expected output, including standard error. `...` alone matches any number of lines, and
+//!    `[..]` matches any text within a line. The number of spaces between words is ignored, but indentation is compared.
 //! 4. `$NS` in an expectation is the namespace of the case, as it is in the command.
 
-/// A command and what is expected of it.
+/// A command with its expected exit code and output.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
     pub command: String,
@@ -27,9 +27,9 @@ pub struct Step {
     pub prints: Vec<String>,
 }
 
-/// Reads a script. Empty lines before the first command are left out, and so is an indentation that all lines share.
+/// Parses a script. Ignores empty lines before the first command, and the indentation that all lines share.
 ///
-/// Panics on what is no script: that is a mistake in the test.
+/// Panics on a malformed script, which is a bug in the test.
 pub fn steps(script: &str) -> Vec<Step> {
     let mut steps = Vec::<Step>::new();
     for line in unindented(script) {
@@ -54,7 +54,7 @@ pub fn steps(script: &str) -> Vec<Step> {
         } else if let Some(code) = line.strip_prefix("? ") {
             step.code = code
                 .parse()
-                .unwrap_or_else(|_| panic!("no exit code: {line:?}"));
+                .unwrap_or_else(|_| panic!("invalid exit code: {line:?}"));
         } else {
             step.prints.push(line.to_owned());
         }
@@ -81,7 +81,7 @@ fn unindented(script: &str) -> Vec<&str> {
         .collect()
 }
 
-/// Whether a text has these lines.
+/// Returns whether `text` matches the expected lines.
 pub fn matches(expected: &[String], text: &str) -> bool {
     let lines = text
         .trim_end()
@@ -97,7 +97,7 @@ pub fn matches(expected: &[String], text: &str) -> bool {
     )
 }
 
-/// Sequences with gaps: `is_gap` says which of `wanted` stands for any number of items.
+/// Matches a sequence against a pattern, in which an element that satisfies `is_gap` matches any number of items.
 fn all_match<W, G>(
     wanted: &[W],
     given: &[G],
@@ -139,7 +139,7 @@ fn line_matches(want: &str, got: &str) -> bool {
     true
 }
 
-/// A line with one space between words, and its indentation as it is.
+/// Collapses the spaces between words, and keeps the indentation.
 fn spaced(line: &str) -> String {
     let words = line.trim_start_matches(' ');
     let indentation = &line[..line.len() - words.len()];

@@ -4,10 +4,10 @@ use std::{fmt::Display, time::Duration};
 
 use tokio::time::Instant;
 
-/// Between two looks.
+/// Interval between two checks.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Calls `look` until it answers `Ok`, and returns that, or at the deadline the last reason.
+/// Calls `check` until it returns `Ok`, and returns that value. Returns the last error at the deadline.
 pub async fn within<T, E>(
     deadline: Duration,
     mut look: impl AsyncFnMut() -> Result<T, E>,
@@ -21,7 +21,7 @@ pub async fn within<T, E>(
     }
 }
 
-/// The same, and panics at the deadline with the last reason.
+/// Waits like [`within`], but panics with the last error at the deadline.
 pub async fn eventually<T, E: Display>(
     what: &str,
     deadline: Duration,
@@ -32,7 +32,7 @@ pub async fn eventually<T, E: Display>(
         .unwrap_or_else(|reason| panic!("{what}: not within {deadline:?}: {reason}"))
 }
 
-/// Calls `look` again and again for all of `span`, and panics as soon as it answers `Err`.
+/// Calls `check` repeatedly for the duration `span`, and panics as soon as it returns `Err`.
 pub async fn throughout<E: Display>(
     what: &str,
     span: Duration,

@@ -1,4 +1,4 @@
-//! Who may what in a simulated member: RBAC and service accounts as in a real one, and an administrator with a token.
+//! Authentication and authorization in a simulated member: RBAC, service accounts, and an administrator with a static token.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::workload::name;
 
-/// Of the control plane's default roles and bindings, those that every cluster has.
+/// The control plane's default roles and bindings that every Kubernetes cluster also has.
 const DEFAULTS: [&str; 4] = [
     "cluster-admin",
     "system:basic-user",
@@ -33,14 +33,14 @@ const DEFAULTS: [&str; 4] = [
     "system:public-info-viewer",
 ];
 
-/// The chains of a member.
+/// The authentication, authorization and admission chains of a member.
 pub struct Access {
     pub authenticators: Arc<[Arc<dyn Authenticator>]>,
     pub authorizers: Arc<[Arc<dyn Authorizer>]>,
     pub admission: Arc<dyn Admission>,
     /// Access reviews, and service accounts with their tokens.
     pub kinds: Vec<Kind>,
-    /// Keeps all this in step with the store; to be spawned.
+    /// Keeps the RBAC cache in sync with the store. The caller must spawn it.
     pub follow: BoxFuture<'static, ()>,
 }
 
@@ -66,7 +66,7 @@ impl Access {
     }
 }
 
-/// Makes the default roles and the keys of tokens.
+/// Creates the default roles and the signing keys for service account tokens.
 pub async fn prepare(client: &Client) -> Result<(), Failure> {
     let table = client.server().registry().table();
     for (kind, namespace, object) in defaults::objects() {

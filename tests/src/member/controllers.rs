@@ -1,4 +1,4 @@
-//! The shell around the workload rules: watches the member's store, plans, writes, and looks again.
+//! The reconcile loop of a simulated member: watches its store, runs the pure workload planners, and applies their actions.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -25,11 +25,11 @@ use super::{
 use crate::clock;
 
 const MANAGER: &str = "kube-controller-manager";
-/// Writes under way at a time.
+/// The maximum number of concurrent writes.
 const WRITES: usize = 32;
-/// Objects that are read between two breaths.
+/// The number of objects to load between two yields to the runtime.
 const SHARE: usize = 64;
-/// How long what could not be done waits for its next try.
+/// The delay before pending work is retried.
 const RETRY: Duration = Duration::from_millis(250);
 
 /// The controllers, scheduler and kubelets of one member.
@@ -41,7 +41,7 @@ pub struct Controllers {
 }
 
 impl Controllers {
-    /// Runs until `shutdown`; starts over from a fresh list when it fell behind its watches.
+    /// Runs until `shutdown`. Relists whenever a watch ends because the loop fell behind.
     pub async fn run(self, shutdown: CancellationToken) {
         while !shutdown.is_cancelled() {
             let (mut view, mut watches) = self.load().await;
@@ -61,7 +61,7 @@ impl Controllers {
                 .list_and_watch(&Scope::all(self.kinds[&kind].resource()));
             for (count, object) in listing.objects.iter().enumerate() {
                 view.add(kind, object);
-                // A large member is read for seconds, and has to answer meanwhile.
+                // Loading a large member takes seconds, during which its API server must keep responding.
                 if count % SHARE == 0 {
                     tokio::task::yield_now().await;
                 }
@@ -71,7 +71,7 @@ impl Controllers {
         (view, watches)
     }
 
-    /// Returns when a watch has ended.
+    /// Reconciles until a watch ends.
     async fn follow(&self, view: &mut View, watches: &mut [(Workload, Watch)]) {
         let mut random = SmallRng::seed_from_u64(rand::random());
         loop {
@@ -94,7 +94,7 @@ impl Controllers {
                     return;
                 }
             }
-            // What still waits does so for an event or, when something could not be done, for a while.
+            // Wait for the next event. If work is still pending, wait no longer than the retry delay.
             let next = futures::future::select_all(
                 watches
                     .iter_mut()
@@ -117,7 +117,7 @@ impl Controllers {
         }
     }
 
-    /// Takes what the watches hold, and all up to `revision`. `None`: a watch has ended.
+    /// Applies all buffered watch events, and at least those up to `revision`. Returns `None` if a watch has ended.
     async fn catch_up(
         &self,
         view: &mut View,
@@ -149,7 +149,7 @@ impl Controllers {
         actions
     }
 
-    /// Whether it was done, or need not be done any more.
+    /// Applies an action. Returns `true` if it succeeded or has become obsolete.
     async fn act(&self, action: Action) -> bool {
         let done = match &action {
             Action::Create { kind, object } => {
@@ -204,20 +204,20 @@ impl Controllers {
         };
         match done {
             Ok(()) => true,
-            // Somebody else wrote in between, or it is gone, or there already: the event of that plans again.
+            // A concurrent write changed, deleted or created the object. Its event triggers another reconcile.
             Err(failure)
                 if matches!(failure.code, StatusCode::CONFLICT | StatusCode::NOT_FOUND) =>
             {
                 true
             }
             Err(failure) => {
-                tracing::warn!(?action, %failure.message, "the member's controllers could not write");
+                tracing::warn!(?action, %failure.message, "failed to apply a simulated controller's action");
                 false
             }
         }
     }
 
-    /// As with a real server, no rule for changes of pods stands against the scheduler.
+    /// Binds a pod by writing to the store directly, because pod update validation does not apply to the scheduler.
     async fn bind(&self, namespace: &str, name: &str, node: &str) -> Result<(), Failure> {
         let kind = &self.kinds[&Workload::Pod];
         let mut pod = self.client.get(kind, Some(namespace), name).await?;
@@ -229,7 +229,7 @@ impl Controllers {
             change: Change::Put(evenkeel_api::encode(&pod, kind)),
         };
         match self.store.commit(vec![write]).await {
-            // Another write came first: its event plans again.
+            // After a conflict, the other write's event triggers another reconcile.
             Ok(_) | Err(CommitError::Conflict { .. }) => Ok(()),
             Err(error) => Err(Failure::internal(error.to_string())),
         }
@@ -252,7 +252,7 @@ impl Controllers {
     }
 }
 
-/// The kinds that the controllers need, out of the table of the server.
+/// Looks up the kinds that the controllers need in the server's kind table.
 pub fn kinds(table: &evenkeel_api::kind::Table) -> Option<HashMap<Workload, Arc<Kind>>> {
     workload::Workload::ALL
         .into_iter()

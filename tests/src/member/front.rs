@@ -1,4 +1,4 @@
-//! The network in front of a member: a TCP proxy that can hang, refuse and delay.
+//! Network fault injection: a TCP proxy in front of a member that can hang, refuse or delay connections.
 
 use std::{io, net::SocketAddr, time::Duration};
 
@@ -10,17 +10,17 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-/// What the network does.
+/// The simulated network condition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Network {
     #[default]
     Open,
-    /// Nobody listens, and connections that stood are closed.
+    /// New connections are refused, and established ones are closed.
     Refuse,
-    /// Connections are taken and nothing moves on them.
+    /// Connections are accepted, but no data is forwarded.
     Hang,
-    /// Every piece that moves waits this long first.
+    /// Every chunk of data is delayed by this duration.
     #[serde(with = "humantime_duration")]
     Slow(Duration),
 }
@@ -39,7 +39,7 @@ mod humantime_duration {
     }
 }
 
-/// Owns `listener`'s port and carries connections to `inner`, as `network` says, until `shutdown`.
+/// Proxies connections from `listener` to `inner` under the current `network` condition, until `shutdown`.
 pub async fn run(
     listener: TcpListener,
     inner: SocketAddr,

@@ -1,12 +1,12 @@
-//! Simulated member clusters: Evenkeel's generic API server over a store in memory, with nodes that do not exist and
-//! controllers that behave as those of a real cluster, behind a network that can be broken.
+//! Simulated member clusters: Evenkeel's generic API server on an in-memory store, with fake nodes, controllers that behave
+//! like those of Kubernetes, and a proxy that injects network faults.
 //!
-//! - [`workload`]: the rules of the controllers, pure
-//! - [`view`], [`steps`], [`controllers`]: what they know, what they do next, and the loop that acts
-//! - [`access`]: who may what
-//! - [`population`]: nodes and pods at the start
-//! - [`front`], [`switches`]: how a member is broken
-//! - [`webhook`]: what a member makes of what is written
+//! - [`workload`]: the controllers' logic, as pure functions
+//! - [`view`], [`steps`], [`controllers`]: the controllers' cache, their planning step, and their reconcile loop
+//! - [`access`]: authentication and authorization
+//! - [`population`]: the initial nodes and pods
+//! - [`front`], [`switches`]: fault injection
+//! - [`webhook`]: a mutating admission webhook
 
 pub mod access;
 pub mod controllers;
@@ -35,22 +35,22 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{ca::Authority, clock};
 
-/// The version that members say they are.
+/// The Kubernetes version that simulated members report.
 pub const KUBERNETES_VERSION: &str = "v1.36.2";
 
-/// How to start a member.
+/// Configuration of a simulated member.
 #[derive(Clone, Debug)]
 pub struct MemberOptions {
     pub name: String,
-    /// Port 0 takes a free one.
+    /// The API server's address. Port 0 selects a free port.
     pub bind: SocketAddr,
-    /// Where to serve the switches, if anywhere.
+    /// The address of the fault injection endpoint, if there is one.
     pub control: Option<SocketAddr>,
     pub population: Population,
 }
 
 impl MemberOptions {
-    /// A small member on a free port of the loopback interface: three nodes in three zones of one region.
+    /// Returns the options of a small member on a free loopback port: three nodes in three zones of one region.
     pub fn small(name: &str, region: &str) -> Self {
         Self {
             name: name.into(),
@@ -66,26 +66,26 @@ impl MemberOptions {
     }
 }
 
-/// Why a member did not start.
+/// An error while starting a member.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    #[error("cannot listen on {0}: {1}")]
+    #[error("failed to listen on {0}: {1}")]
     Listen(SocketAddr, io::Error),
-    #[error("cannot make certificates: {0}")]
+    #[error("failed to generate certificates: {0}")]
     Certificates(#[from] rcgen::Error),
-    #[error("cannot use the certificates: {0}")]
+    #[error("failed to configure TLS: {0}")]
     Tls(#[from] rustls::Error),
-    #[error("cannot populate: {0}")]
+    #[error("failed to create the initial objects: {0}")]
     Populate(String),
 }
 
-/// A running member. Ends when dropped.
+/// A running member. It stops when it is dropped.
 pub struct Member {
     pub name: String,
     pub address: SocketAddr,
     pub control: Option<SocketAddr>,
     pub switches: Switches,
-    /// Access within the process, for tests to look at and change what is in the member.
+    /// An in-process client, with which tests read and change the member's objects.
     pub client: Client,
     pub registry: Arc<Registry>,
     pub store: Store,
@@ -95,11 +95,11 @@ pub struct Member {
     tasks: TaskTracker,
 }
 
-/// Writes of one transaction while populating.
+/// The number of writes per transaction while the store is populated.
 const BATCH: usize = 512;
 
 impl Member {
-    /// Starts a member and returns when it serves.
+    /// Starts a member, and returns when it is serving.
     pub async fn start(options: MemberOptions) -> Result<Self, StartError> {
         let authority = Authority::new(&format!("{} ca", options.name))?;
         let identity = authority.server(&[options.bind.ip(), [127, 0, 0, 1].into()])?;
@@ -192,7 +192,7 @@ impl Member {
             }
         };
         let kinds = controllers::kinds(&registry.table()).ok_or_else(|| {
-            StartError::Populate("the table lacks a kind of the controllers".into())
+            StartError::Populate("a kind that the controllers need is not served".into())
         })?;
         let controllers = controllers::Controllers {
             store: store.clone(),
@@ -217,7 +217,7 @@ impl Member {
         })
     }
 
-    /// A kubeconfig of one context, named as the member, that may do everything.
+    /// Builds an admin kubeconfig with one context, which has the member's name.
     pub fn kubeconfig(&self) -> String {
         crate::kubeconfig::with_token(
             &self.name,
@@ -227,17 +227,17 @@ impl Member {
         )
     }
 
-    /// The bearer token that may do everything.
+    /// Returns the administrator's bearer token.
     pub fn token(&self) -> &str {
         &self.token
     }
 
-    /// The certificate of its authority, PEM.
+    /// Returns the member's CA certificate as PEM.
     pub fn authority(&self) -> &str {
         self.authority.certificate()
     }
 
-    /// Ends everything and waits for it.
+    /// Stops the member, and waits for its tasks.
     pub async fn stop(self) {
         self.shutdown.cancel();
         self.tasks.wait().await;

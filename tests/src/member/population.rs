@@ -1,4 +1,4 @@
-//! What a member is populated with at the start: namespaces, nodes in zones, and many pods where asked for.
+//! The initial objects of a simulated member: namespaces, nodes in zones, and optionally many pods.
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -6,35 +6,35 @@ use uuid::Uuid;
 
 use super::workload::{pod, second};
 
-/// Size and place of a member.
+/// The size and topology of a member.
 #[derive(Clone, Debug)]
 pub struct Population {
     pub nodes: usize,
-    /// Nodes are spread over the regions, and over the zones of each, in turn.
+    /// Nodes are assigned round-robin to the regions, and to the zones of each region.
     pub regions: Vec<String>,
     pub zones_per_region: usize,
-    /// Pods that run from the start, in Deployments of 500, each pod asking for 100m CPU and 128Mi.
+    /// The number of initial pods, in Deployments of 500. Each pod requests 100m CPU and 128Mi of memory.
     pub pods: usize,
 }
 
 /// Pods of one Deployment of the initial population.
 const PODS_PER_DEPLOYMENT: usize = 500;
 const NAMESPACES: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-lease"];
-/// Name, CPUs, GiB: as clouds offer them.
+/// Instance types: name, CPUs and GiB of memory.
 const INSTANCE_TYPES: [(&str, u32, u32); 3] = [
     ("m5.large", 2, 8),
     ("m5.xlarge", 4, 16),
     ("m5.2xlarge", 8, 32),
 ];
 
-/// An object and where it goes: group, version and plural are its own.
+/// An initial object, with the group, version and plural of its resource.
 pub struct Seed {
     pub path: (&'static str, &'static str, &'static str),
     pub object: Value,
 }
 
 impl Population {
-    /// Everything, in the order of creation; produced lazily, since a member may hold 150,000 pods.
+    /// Returns all objects in creation order. They are generated lazily, because a member may have 150,000 pods.
     pub fn objects(&self, now: Timestamp) -> impl Iterator<Item = Seed> + '_ {
         let namespaces = NAMESPACES.iter().map(move |name| Seed {
             path: ("", "v1", "namespaces"),
@@ -57,7 +57,7 @@ impl Population {
         format!("node-{index:04}")
     }
 
-    /// One of the nodes.
+    /// Builds the node with this index.
     pub fn node(&self, index: usize, now: Timestamp) -> Value {
         let regions = self.regions.len().max(1);
         let region = self
@@ -106,7 +106,7 @@ impl Population {
         })
     }
 
-    /// A Deployment with its ReplicaSet and pods, all settled.
+    /// Builds a fully rolled out Deployment with its ReplicaSet and pods.
     fn deployment(&self, index: usize, now: Timestamp) -> Vec<Seed> {
         let pods = PODS_PER_DEPLOYMENT.min(self.pods - index * PODS_PER_DEPLOYMENT);
         let name = format!("load-{index:03}");
@@ -185,7 +185,7 @@ fn metadata(name: &str, namespace: Option<&str>, now: Timestamp, labels: &Value)
     metadata
 }
 
-/// The address of a node.
+/// Returns the IP address of the node with this index.
 pub fn address(index: usize) -> String {
     format!(
         "10.{}.{}.{}",

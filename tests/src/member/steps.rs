@@ -1,4 +1,4 @@
-//! The next steps of a cluster's controllers, scheduler and kubelets, out of what is known of it. Pure.
+//! Plans the next actions of a member's controllers, scheduler and kubelets from its cached state. Does no I/O.
 
 use jiff::Timestamp;
 use rand::{RngExt, rngs::SmallRng};
@@ -11,7 +11,7 @@ use super::{
     },
 };
 
-/// What the workload controllers do about everything that changed since they last looked.
+/// Plans the workload controllers' actions for all workloads that changed since the last call.
 pub fn control(view: &mut View, now: Timestamp, random: &mut SmallRng) -> Vec<Action> {
     let mut fresh = || {
         const ALPHABET: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
@@ -46,7 +46,7 @@ pub fn control(view: &mut View, now: Timestamp, random: &mut SmallRng) -> Vec<Ac
     actions
 }
 
-/// What scheduler and kubelets do about the pods that wait. `read` gives the whole of one.
+/// Plans the scheduler's and the kubelets' actions for the waiting pods. `read` returns a pod's full object.
 pub fn host(view: &mut View, now: Timestamp, read: impl Fn(&Pod) -> Option<Value>) -> Vec<Action> {
     let mut charged = Vec::new();
     let mut actions = Vec::new();
@@ -61,7 +61,7 @@ pub fn host(view: &mut View, now: Timestamp, read: impl Fn(&Pod) -> Option<Value
     actions
 }
 
-/// The next step of a pod that waits.
+/// Plans the next action for a waiting pod: delete it, start it, or bind it to a node.
 fn next(
     view: &mut View,
     pod: &Pod,

@@ -1,4 +1,4 @@
-//! The switches that break a running member, and the small HTTP endpoint that turns them from outside.
+//! Fault injection switches of a running member, and the HTTP endpoint that sets them.
 
 use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
 
@@ -14,7 +14,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::front::Network;
 
-/// The checks that `/readyz` of a member consists of, beside `ping`.
+/// The checks of a member's `/readyz`, in addition to `ping`.
 pub const CHECKS: [&str; 4] = [
     "etcd",
     "informer-sync",
@@ -22,22 +22,22 @@ pub const CHECKS: [&str; 4] = [
     "shutdown",
 ];
 
-/// How a member is broken at the moment.
+/// The faults that are currently injected into a member.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct State {
     pub network: Network,
     /// The checks of `/readyz` that fail.
     pub failing: BTreeSet<String>,
-    /// Seconds by which the clock of the member's controllers is off.
+    /// The clock skew of the member's controllers, in seconds.
     pub clock_offset_seconds: i64,
-    /// The controllers and kubelets do nothing.
+    /// Whether the controllers and kubelets are stopped.
     pub frozen: bool,
-    /// An admission webhook changes Deployments as they are written: images come from a mirror, and a sidecar goes along.
+    /// Whether an admission webhook mutates Deployments: it rewrites images to a mirror, and injects a sidecar.
     pub webhook: bool,
 }
 
-/// Handles on the switches of one member.
+/// A shared handle to the switches of one member.
 #[derive(Clone)]
 pub struct Switches {
     state: Arc<Mutex<State>>,
@@ -62,7 +62,7 @@ impl Switches {
         self.network.subscribe()
     }
 
-    /// Refused when a check is named that there is not.
+    /// Replaces the state. Fails if it names an unknown check.
     pub fn set(&self, state: State) -> Result<(), String> {
         if let Some(unknown) = state
             .failing
@@ -70,7 +70,7 @@ impl Switches {
             .find(|check| !CHECKS.contains(&check.as_str()))
         {
             return Err(format!(
-                "no such check: {unknown}; there are {}",
+                "no such check: {unknown}; valid checks are {}",
                 CHECKS.join(", ")
             ));
         }
@@ -99,7 +99,7 @@ impl Switches {
     }
 }
 
-/// Serves `GET /` (the state) and `PUT /` (a new one, whole) over plain HTTP until `shutdown`.
+/// Serves `GET /` (returns the state) and `PUT /` (replaces it) over plain HTTP until `shutdown`.
 pub async fn serve(listener: TcpListener, switches: Switches, shutdown: CancellationToken) {
     let connections = TaskTracker::new();
     loop {

@@ -1,4 +1,4 @@
-//! What the controllers of a member know: built from events, queried by owner.
+//! The cache of a member's controllers. It is built from watch events, and indexed by owner.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -13,30 +13,30 @@ use super::workload::{Pod, Workload, controller, text, uid};
 /// A workload, by kind and `namespace/name`.
 pub type Name = (Workload, Arc<str>);
 
-/// What scheduling needs of a node.
+/// The node fields that scheduling needs.
 #[derive(Clone, Debug, Default)]
 pub struct Node {
     pub labels: Value,
     pub address: String,
-    /// How many pods it takes.
+    /// The number of allocatable pods.
     pub room: i64,
     pub pods: i64,
     pub cordoned: bool,
 }
 
-/// The state of the cluster, and what changed since it was last looked at.
+/// The cached cluster state, and the objects that need a reconcile.
 #[derive(Default)]
 pub struct View {
     pub objects: HashMap<Name, Arc<Value>>,
     pub pods: HashMap<Arc<str>, Pod>,
     pub nodes: BTreeMap<String, Node>,
-    /// uid to the workload that has it.
+    /// Workloads by UID.
     owners: HashMap<Box<str>, Name>,
     pods_of: HashMap<Box<str>, BTreeSet<Arc<str>>>,
     sets_of: HashMap<Box<str>, BTreeSet<Arc<str>>>,
-    /// Workloads to be planned again.
+    /// Workloads that need a reconcile.
     pub dirty: BTreeSet<Name>,
-    /// Pods that wait for a node, for their kubelet, or for their end.
+    /// Pods that are waiting to be scheduled, started or deleted.
     pub waiting: BTreeSet<Arc<str>>,
 }
 
@@ -52,13 +52,13 @@ impl View {
 
     fn change(&mut self, kind: Workload, object: &Object, gone: bool) {
         let Ok(value) = serde_json::from_slice::<Value>(&object.json) else {
-            tracing::warn!(key = ?object.key, "an object of the member is not JSON");
+            tracing::warn!(key = ?object.key, "failed to parse a member object as JSON");
             return;
         };
         self.put(kind, &object.key.path, value, gone);
     }
 
-    /// Takes an object as it is now; `path` is `namespace/name`, or the name of a node.
+    /// Updates the cache with an object's current state. `path` is `namespace/name`, or the name of a node.
     pub fn put(&mut self, kind: Workload, path: &Arc<str>, object: Value, gone: bool) {
         match kind {
             Workload::Pod => self.change_pod(path, &object, gone),
@@ -187,7 +187,7 @@ impl View {
             .collect()
     }
 
-    /// The node with the fewest pods among those that have room and match.
+    /// Selects the node with the fewest pods among the schedulable nodes that have capacity and match the pod's selector.
     pub fn place(&self, pod: &Value) -> Option<(&String, &Node)> {
         self.nodes
             .iter()
@@ -199,14 +199,14 @@ impl View {
             .min_by_key(|(_, node)| node.pods)
     }
 
-    /// Charges a pod to a node before its event arrives, so that the next one sees it.
+    /// Counts a pod on a node before the binding's event arrives, so that scheduling the next pod accounts for it.
     pub fn charge(&mut self, node: &str) {
         if let Some(node) = self.nodes.get_mut(node) {
             node.pods += 1;
         }
     }
 
-    /// Takes back a [`charge`](Self::charge): the event charges for good.
+    /// Undoes a [`reserve`](Self::reserve). The binding's event then counts the pod permanently.
     pub fn discharge(&mut self, node: &str) {
         if let Some(node) = self.nodes.get_mut(node) {
             node.pods -= 1;

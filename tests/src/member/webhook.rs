@@ -1,4 +1,4 @@
-//! A mutating admission webhook, as many clusters have them: a mirror for images, and a sidecar.
+//! A typical mutating admission webhook: it rewrites images to a mirror, and injects a sidecar.
 
 use evenkeel_api::{
     auth::{Admission, Attributes, UserInfo},
@@ -8,12 +8,12 @@ use serde_json::{Value, json};
 
 use super::switches::Switches;
 
-/// Where images come from.
+/// The registry prefix that is added to every image.
 pub const MIRROR: &str = "mirror.example/";
-/// The container that goes along.
+/// The name of the injected container.
 pub const SIDECAR: &str = "proxy";
 
-/// Changes Deployments while its switch is on.
+/// Mutates Deployments while the `webhook` switch is on.
 pub struct Webhook(pub Switches);
 
 impl Admission for Webhook {
@@ -41,7 +41,7 @@ fn change(deployment: &mut Value) {
         .iter()
         .all(|container| container["name"] != SIDECAR)
     {
-        // In front: what was the first is the second now.
+        // Insert the sidecar first, so that the indexes of the other containers shift.
         let sidecar = json!({"name": SIDECAR, "image": "proxy:1", "imagePullPolicy": "IfNotPresent", "resources": {},
             "terminationMessagePath": "/dev/termination-log", "terminationMessagePolicy": "File"});
         containers.insert(0, sidecar);

@@ -1,4 +1,4 @@
-//! A real Kubernetes control plane on loopback, made of the programs on `PATH`, with nodes that a fake kubelet serves.
+//! Runs a real Kubernetes control plane on loopback from the programs on `PATH`, with a fake kubelet for its nodes.
 
 use std::{path::PathBuf, process::Command, time::Duration};
 
@@ -20,14 +20,14 @@ const PROGRAMS: [&str; 4] = [
 ];
 const START: Duration = Duration::from_mins(3);
 
-/// A running cluster. It ends when it is dropped.
+/// A running cluster. It stops when it is dropped.
 pub struct Kubernetes {
     kubelet: Option<AbortOnDropHandle<()>>,
-    /// In the order of [`PROGRAMS`].
+    /// The processes, in the order of [`PROGRAMS`].
     processes: Vec<Process>,
     /// The administrator's kubeconfig.
     pub kubeconfig: PathBuf,
-    /// Those of kube-apiserver, and of etcd for clients and for peers.
+    /// The kube-apiserver port, the etcd client port and the etcd peer port.
     ports: [u16; 3],
     folder: Folder,
 }
@@ -86,7 +86,7 @@ impl Kubernetes {
         self.processes[0].signal("CONT");
     }
 
-    /// Stops the control plane, puts the backup in place and starts it again. Revisions go back with it.
+    /// Stops the control plane, restores the backup and restarts it. Resource versions go back to those of the backup.
     pub async fn restore(&mut self) {
         self.kubelet = None;
         self.processes.clear();
@@ -142,7 +142,7 @@ impl Kubernetes {
             let ended = self.processes.iter_mut().find_map(Process::ended);
             assert!(
                 ended.is_none(),
-                "etcd or kube-apiserver has ended: {ended:?}"
+                "etcd or kube-apiserver has exited: {ended:?}"
             );
             // The client logs every refused connection as an error.
             let connected = tokio::net::TcpStream::connect(("127.0.0.1", port)).await;
@@ -157,7 +157,7 @@ impl Kubernetes {
         })
         .await;
         let common = "--kubeconfig=kubeconfig --leader-elect=false --secure-port=0";
-        // The nodes send no heartbeats.
+        // The fake nodes send no heartbeats, so the node lifecycle and taint eviction controllers are disabled.
         self.spawn(
             "kube-controller-manager",
             &format!(

@@ -3,8 +3,8 @@
 //! - [`kubernetes`]: starts etcd, kube-apiserver, kube-controller-manager and kube-scheduler on loopback
 //! - `kubelet`: a fake kubelet for its nodes
 //! - [`cleanup`]: deletes what a test created in a cluster that outlives the test
-//! - [`objects`]: objects by their paths
-//! - [`proxy`]: a proxy in front of a cluster that can be broken
+//! - [`objects`]: an untyped client that addresses objects by API path
+//! - [`proxy`]: a fault injection proxy in front of a cluster
 
 pub mod cleanup;
 mod kubelet;

@@ -1,19 +1,19 @@
-//! Objects of a cluster as JSON, by their paths.
+//! An untyped client that reads and writes a cluster's objects as JSON, by API path.
 
 use std::time::Duration;
 
 use http::{Method, Request, header};
 use serde_json::{Value, json};
 
-/// No request takes longer.
+/// Timeout of one request.
 const DEADLINE: Duration = Duration::from_secs(20);
 
-/// Why a request did not do what it should.
+/// A failed request. The first field of each variant is its method and path.
 #[derive(Debug, thiserror::Error)]
 pub enum ObjectError {
     #[error("{0}: {1}")]
     Refused(String, Box<kube::Error>),
-    #[error("{0}: no answer within {DEADLINE:?}")]
+    #[error("{0}: no response within {DEADLINE:?}")]
     Late(String),
     #[error("{0}: {1}")]
     Request(String, http::Error),
@@ -34,13 +34,13 @@ impl ObjectError {
         self.code() == Some(404)
     }
 
-    /// Somebody was quicker: it is there already, gone, or changed. Whoever looks again sees what is left to do.
+    /// Returns whether a concurrent writer has already created, deleted or changed the object (404 or 409).
     pub fn is_overtaken(&self) -> bool {
         matches!(self.code(), Some(404 | 409))
     }
 }
 
-/// Reads and writes with the rights of a kubeconfig.
+/// Reads and writes objects with the credentials of a kube client.
 #[derive(Clone)]
 pub struct Objects(pub kube::Client);
 
@@ -68,7 +68,7 @@ impl Objects {
         }
     }
 
-    /// `None`: there is none.
+    /// Gets an object, or returns `None` if it does not exist.
     pub async fn get(&self, path: &str) -> Result<Option<Value>, ObjectError> {
         match self.ask(Method::GET, path, "application/json", None).await {
             Err(error) if error.is_not_found() => Ok(None),
@@ -76,7 +76,7 @@ impl Objects {
         }
     }
 
-    /// The items of a collection, each with its kind, which lists leave out.
+    /// Lists a collection, and adds to each item the `apiVersion` and `kind` that lists omit.
     pub async fn list(&self, path: &str) -> Result<Vec<Value>, ObjectError> {
         let mut list = self
             .ask(Method::GET, path, "application/json", None)
@@ -106,13 +106,13 @@ impl Objects {
             .await
     }
 
-    /// A merge patch.
+    /// Applies a JSON merge patch.
     pub async fn merge(&self, path: &str, patch: &Value) -> Result<Value, ObjectError> {
         let content = "application/merge-patch+json";
         self.ask(Method::PATCH, path, content, Some(patch)).await
     }
 
-    /// Deletes an object, or all of a collection, without waiting for anybody to end it gracefully.
+    /// Deletes an object or a collection with a grace period of zero.
     pub async fn delete(&self, path: &str, propagation: &str) -> Result<(), ObjectError> {
         let options = json!({
             "apiVersion": "v1", "kind": "DeleteOptions", "gracePeriodSeconds": 0, "propagationPolicy": propagation,

@@ -1,5 +1,5 @@
-//! A way into a real cluster that can be broken as a simulated member can be: its own TLS, a token that may do everything,
-//! and switches for the network and the health checks. Everything else goes through to the cluster, and back.
+//! A fault injection proxy in front of a real cluster, with the same network and health check switches as a simulated member.
+//! It terminates TLS, authenticates with its own token, and forwards all other requests to the cluster.
 
 use std::{io, net::SocketAddr, path::Path, sync::Arc};
 
@@ -28,18 +28,18 @@ use crate::{
 
 type Body = UnsyncBoxBody<Bytes, kube::Error>;
 
-/// Why there is no way in.
+/// An error while starting the proxy.
 #[derive(Debug, thiserror::Error)]
 pub enum GateError {
-    #[error("cannot listen: {0}")]
+    #[error("failed to listen: {0}")]
     Listen(#[from] io::Error),
-    #[error("cannot make certificates: {0}")]
+    #[error("failed to generate certificates: {0}")]
     Certificates(#[from] rcgen::Error),
-    #[error("cannot use the certificates: {0}")]
+    #[error("failed to configure TLS: {0}")]
     Tls(#[from] rustls::Error),
 }
 
-/// An open gate. Shut when dropped.
+/// A running proxy. It stops when it is dropped.
 pub struct Gate {
     pub address: SocketAddr,
     pub switches: Switches,
@@ -49,7 +49,7 @@ pub struct Gate {
 }
 
 impl Gate {
-    /// In front of the cluster of this kubeconfig.
+    /// Starts a proxy that forwards to the cluster of `kubeconfig`, with its credentials.
     pub async fn open(kubeconfig: &Path) -> Result<Self, GateError> {
         let authority = Authority::new("gate")?;
         let identity = authority.server(&[[127, 0, 0, 1].into()])?;
@@ -81,12 +81,12 @@ impl Gate {
         })
     }
 
-    /// The certificate of its authority, PEM.
+    /// Returns the proxy's CA certificate as PEM.
     pub fn authority(&self) -> &str {
         self.authority.certificate()
     }
 
-    /// A kubeconfig of one context that may do what that of the cluster may.
+    /// Builds a kubeconfig for the proxy. It has the permissions of the kubeconfig that the proxy was started with.
     pub fn kubeconfig(&self, name: &str) -> String {
         let server = format!("https://{}", self.address);
         crate::kubeconfig::with_token(name, &server, self.authority(), &self.token)
@@ -99,7 +99,7 @@ impl Drop for Gate {
     }
 }
 
-/// What a connection needs.
+/// The state that each connection needs to handle requests.
 #[derive(Clone)]
 struct Passage {
     client: kube::Client,
@@ -120,7 +120,7 @@ async fn serve(
     }
 }
 
-/// One connection, until either side ends it.
+/// Serves one connection until either side closes it.
 async fn carry(stream: TcpStream, tls: TlsAcceptor, passage: Passage) {
     let Ok(stream) = tls.accept(stream).await else {
         return;
@@ -139,7 +139,7 @@ impl Passage {
         let shown = request.headers().get(header::AUTHORIZATION);
         if shown.is_none_or(|shown| shown.as_bytes() != format!("Bearer {}", self.token).as_bytes())
         {
-            return plain(StatusCode::UNAUTHORIZED, "not the gate's token".to_owned());
+            return plain(StatusCode::UNAUTHORIZED, "invalid proxy token".to_owned());
         }
         if matches!(request.uri().path(), "/readyz" | "/healthz")
             && !self.switches.state().failing.is_empty()
@@ -152,7 +152,7 @@ impl Passage {
         }
     }
 
-    /// As an API server tells what is wrong with it.
+    /// Builds the body of a failed `/readyz` in kube-apiserver's format.
     fn checks(&self) -> String {
         let checks = CHECKS.map(|check| match self.switches.check(check) {
             Ok(()) => format!("[+]{check} ok\n"),
@@ -183,7 +183,7 @@ impl Passage {
     }
 }
 
-/// Headers without those that concern one connection alone.
+/// Removes the hop-by-hop headers.
 fn for_the_next(mut headers: HeaderMap) -> HeaderMap {
     for name in [
         header::HOST,

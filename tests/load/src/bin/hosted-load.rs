@@ -1,4 +1,4 @@
-//! Thousands of hosted clusters: what they cost, how evenly their clouds are asked, and who waits when one cloud is ill.
+//! Hosted cluster benchmark: resource usage, evenness of the refresh rate, and isolation from a failing cloud provider.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -23,15 +23,15 @@ use tokio_util::sync::CancellationToken;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Imports clusters of AKS, EKS and GKE from a simulated cloud into a control plane, which it starts itself. After two
-/// intervals of settling it counts one; then EKS hangs, and then throttles. Exits with 1 when a bar is missed.
+/// Starts a control plane and imports AKS, EKS and GKE clusters from a simulated cloud. Waits two refresh intervals and
+/// measures the third. Then EKS first hangs and afterwards throttles. Exits with 1 if a target is missed.
 #[derive(Parser)]
 #[command(version, about)]
 struct Flags {
-    /// How many clusters, a third of them in each cloud.
+    /// Number of clusters, a third of them at each provider.
     #[arg(long, default_value_t = 2000)]
     clusters: usize,
-    /// Between two readings of one cluster.
+    /// Interval between the refreshes of one cluster.
     #[arg(long, default_value = "5m", value_parser = humantime::parse_duration)]
     interval: Duration,
     /// How long EKS hangs, and how long it throttles.
@@ -59,7 +59,7 @@ fn config(provider: Provider, name: &str, region: &str) -> Value {
     }
 }
 
-/// What of a config names the cluster, and one field that is managed.
+/// Builds the spec of an imported cluster: the fields of `config` that identify it, and one managed field.
 fn imported(provider: Provider, mut config: Value) -> Value {
     let kept = [
         "clusterName",
@@ -78,7 +78,7 @@ fn imported(provider: Provider, mut config: Value) -> Value {
     json!({provider.config_field(): config})
 }
 
-/// The cluster that a request reads, when it is the one that each reading begins with.
+/// Returns the provider and cluster name if `request` is the GET that starts a refresh.
 fn read(request: &Logged) -> Option<(Provider, &str)> {
     if request.method != "GET" {
         return None;
@@ -94,18 +94,18 @@ fn read(request: &Logged) -> Option<(Provider, &str)> {
     Some((provider, name))
 }
 
-/// What was asked over some time.
+/// The cloud requests of one observation period.
 #[derive(Default)]
 struct Watch {
     requests: usize,
     seconds: BTreeMap<i64, usize>,
     last: HashMap<(Provider, String), Timestamp>,
-    /// The longest time between two readings of one cluster.
+    /// The longest time between two refreshes of one cluster.
     gaps: BTreeMap<Provider, Duration>,
 }
 
 impl Watch {
-    /// Begins with the readings that an earlier one saw last.
+    /// Starts a new period that continues from the last refresh times of `before`.
     fn after(before: &Self) -> Self {
         Self {
             last: before.last.clone(),
@@ -187,7 +187,7 @@ async fn run(flags: Flags) -> Result<bool, Box<dyn std::error::Error>> {
     });
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let mut variables = variables(listener.local_addr()?);
-    // The identity of the surroundings, in each of the three.
+    // Ambient credentials for the simulated cloud.
     for (name, value) in [
         ("AWS_ACCESS_KEY_ID", "AKIATESTCLOUD"),
         ("AWS_SECRET_ACCESS_KEY", "secret"),
@@ -205,7 +205,7 @@ async fn run(flags: Flags) -> Result<bool, Box<dyn std::error::Error>> {
     let mut settled = Watch::default();
     settled.watch(&cloud, 2 * flags.interval).await;
     println!(
-        "{} clusters read every {interval}, after two of them:",
+        "{} clusters refreshed every {interval}, after two intervals:",
         flags.clusters
     );
 
@@ -217,7 +217,7 @@ async fn run(flags: Flags) -> Result<bool, Box<dyn std::error::Error>> {
     let mean = readings as f64 / flags.interval.as_secs_f64();
     let most = quiet.seconds.values().max().copied().unwrap_or_default();
     println!(
-        "  {readings} readings with {} requests, {mean:.1} a second, at most {most}",
+        "  {readings} refreshes with {} requests, {mean:.1} per second, at most {most}",
         quiet.requests
     );
     println!(
@@ -225,7 +225,7 @@ async fn run(flags: Flags) -> Result<bool, Box<dyn std::error::Error>> {
         cost.resident_megabytes, cost.cores
     );
     println!(
-        "  longest time between two readings of a cluster: {}",
+        "  longest time between two refreshes of a cluster: {}",
         quiet.gaps()
     );
 
@@ -259,7 +259,7 @@ async fn run(flags: Flags) -> Result<bool, Box<dyn std::error::Error>> {
             humantime::format_duration(flags.trouble)
         );
         println!(
-            "  longest time between two readings of a cluster: {}",
+            "  longest time between two refreshes of a cluster: {}",
             ill.gaps()
         );
         good &= longest(&ill).is_some_and(|gap| gap <= flags.interval + Duration::from_secs(2));

@@ -1,4 +1,4 @@
-//! What an agent costs against a member of a given size, and whether it counts right.
+//! Agent benchmark: resource usage against a member cluster of a given size, and correctness of the reported summaries.
 
 use std::{collections::BTreeMap, process::ExitCode, time::Duration};
 
@@ -15,32 +15,32 @@ use serde_json::Value;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Joins agents to simulated members, compares their summaries with sums over the members' own objects, and tells the memory
-/// and processor of agents and control plane.
+/// Joins agents to simulated member clusters, compares their summaries with sums over the members' nodes and pods, and
+/// reports the memory and CPU usage of the agents and the control plane.
 #[derive(Parser)]
 #[command(version, about)]
 struct Flags {
-    /// How many members.
+    /// Number of member clusters.
     #[arg(long, default_value_t = 1)]
     members: usize,
-    /// How many nodes each has.
+    /// Number of nodes in each member.
     #[arg(long, default_value_t = 5_000)]
     nodes: usize,
-    /// How many pods each has.
+    /// Number of pods in each member.
     #[arg(long, default_value_t = 150_000)]
     pods: usize,
-    /// The bar for an agent's resident memory, in megabytes: what it holds after the span that counts.
+    /// Target for an agent's resident memory at the end of the measurement, in megabytes.
     #[arg(long, default_value_t = 40.0)]
     resident: f64,
-    /// The same for the control plane.
+    /// Target for the control plane's resident memory at the end of the measurement, in megabytes.
     #[arg(long, default_value_t = 30.0)]
     control_plane_resident: f64,
-    /// Time that counts, after the first summaries.
+    /// Duration of the measurement, which starts after the first summaries.
     #[arg(long, default_value = "1m", value_parser = humantime::parse_duration)]
     duration: Duration,
 }
 
-/// For a member to be populated and its agent to count it.
+/// Timeout for an agent to report correct summaries of its member.
 const PATIENCE: Duration = Duration::from_mins(5);
 
 #[tokio::main]
@@ -68,11 +68,13 @@ async fn run(flags: &Flags) -> Result<Missed, Failed> {
         let cost = gauge.read();
         let peak = peak_resident(pid).unwrap_or(0) as f64 / 1e6;
         println!(
-            "{what}: {:.1} MB resident ({peak:.1} MB at most since its start), {:.3} cores",
+            "{what}: {:.1} MB resident ({peak:.1} MB peak), {:.3} cores",
             cost.resident_megabytes, cost.cores
         );
         if cost.resident_megabytes > bar {
-            missed.push(format!("{what}: the bar is {bar} MB"));
+            missed.push(format!(
+                "{what}: resident memory exceeds the target of {bar} MB"
+            ));
         }
     }
     for member in &members {
@@ -82,7 +84,7 @@ async fn run(flags: &Flags) -> Result<Missed, Failed> {
 }
 
 struct Member {
-    /// Of its Cluster.
+    /// The API path of the member's Cluster.
     path: String,
     expected: Sums,
     agent: Agent,
@@ -105,12 +107,12 @@ impl Member {
             _target: target,
         };
         let started = tokio::time::Instant::now();
-        eventually("the summary is that of the member", PATIENCE, async || {
+        eventually("the summaries match the member", PATIENCE, async || {
             member.is_counted(control_plane).await
         })
         .await;
         println!(
-            "{} nodes and {} pods counted right {:.1} s after the agent's start",
+            "{} nodes and {} pods reported correctly {:.1} s after the agent's start",
             flags.nodes,
             flags.pods,
             started.elapsed().as_secs_f64()
@@ -124,10 +126,10 @@ impl Member {
     }
 }
 
-/// Sums by place in the status, in thousandths of what the quantities say.
+/// Sums in milli-units, keyed by their JSON pointer in the Cluster's status.
 type Sums = BTreeMap<&'static str, i128>;
 
-/// What the summary is to say: sums over the member's lists, page by page.
+/// Computes the expected summaries from paginated lists of the member's nodes and pods.
 async fn expected(target: &Target) -> Result<Sums, Failed> {
     let mut sums = Sums::new();
     let mut add = |place, value: i128| *sums.entry(place).or_default() += value;
@@ -184,7 +186,7 @@ fn milli(quantity: &Value) -> Result<i128, String> {
     let text = match quantity {
         Value::String(text) => text.clone(),
         Value::Number(number) => number.to_string(),
-        other => return Err(format!("{other} is no quantity")),
+        other => return Err(format!("{other} is not a quantity")),
     };
     text.parse::<Quantity>()
         .map(|quantity| quantity.milli_value().into())
@@ -195,11 +197,11 @@ fn compare(status: &Value, expected: &Sums) -> Result<(), String> {
     for (place, expected) in expected {
         let found = status
             .pointer(place)
-            .map_or_else(|| Err("nothing yet".to_owned()), milli)
+            .map_or_else(|| Err("not reported yet".to_owned()), milli)
             .map_err(|error| format!("{place}: {error}"))?;
         if found != *expected {
             return Err(format!(
-                "{place} is {found}, {expected} thousandths expected"
+                "{place} is {found}, expected {expected} (in milli-units)"
             ));
         }
     }

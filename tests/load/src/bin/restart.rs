@@ -1,4 +1,4 @@
-//! How long a restart takes with a large fleet in the store. What becomes of agents meanwhile, `fleet-load --restart` tells.
+//! Restart time with a large fleet in the store. `fleet-load --restart` measures the effect of a restart on agents.
 
 use std::{process::ExitCode, time::Duration};
 
@@ -13,19 +13,19 @@ use tokio::time::Instant;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Fills a control plane with clusters, kills it with -9, starts it again, and tells the time to /readyz.
+/// Fills a control plane with clusters, kills it with SIGKILL, restarts it, and reports the time until /readyz succeeds.
 #[derive(Parser)]
 #[command(version, about)]
 struct Flags {
-    /// How many clusters.
+    /// Number of clusters.
     #[arg(long, default_value_t = 10_000)]
     clusters: usize,
-    /// The bar for the time from start to ready.
+    /// Target for the time from start to ready.
     #[arg(long, default_value = "3s", value_parser = humantime::parse_duration)]
     ready: Duration,
 }
 
-/// Connections that fill the store at a time.
+/// Number of concurrent connections that fill the store.
 const WRITERS: usize = 32;
 
 #[tokio::main]

@@ -1,12 +1,12 @@
-//! A cloud, and the hand in its console.
+//! `simulate cloud`: runs the simulated cloud, and sends commands to its console.
 //!
 //!   simulate cloud serve --listen 127.0.0.1:8970 --cluster-takes 30s --pool-takes 10s
-//!   simulate cloud variables                              what a control plane is started with to ask this cloud
+//!   simulate cloud variables                              the environment that points a control plane at this cloud
 //!   simulate cloud edit NAME /tags/team '"red"'
 //!   simulate cloud edit NAME --pool blue /scalingConfig/maxSize 9 --takes 20s
-//!   simulate cloud finish NAME                            what runs on it is over
+//!   simulate cloud finish NAME                            completes the cluster's running operations
 //!   simulate cloud fault '{"kind": "refused", "status": 429, "code": "ThrottlingException", "times": 5}'
-//!   simulate cloud google-key robot@example.com           a key of a service account
+//!   simulate cloud google-key robot@example.com           creates a service account key
 //!   simulate cloud show NAME
 //!   simulate cloud log
 
@@ -25,10 +25,10 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-/// AKS, EKS and GKE in one process, with a console to edit clusters behind somebody's back.
+/// Simulate AKS, EKS and GKE in one process, with a console for out-of-band changes to clusters.
 #[derive(Args)]
 pub struct Flags {
-    /// The console that is spoken to.
+    /// URL of the simulated cloud that the subcommands other than `serve` use.
     #[arg(long, global = true, default_value = "http://127.0.0.1:8970")]
     console: String,
     #[command(subcommand)]
@@ -37,60 +37,60 @@ pub struct Flags {
 
 #[derive(Subcommand)]
 enum What {
-    /// Serves until it is interrupted.
+    /// Serve the cloud APIs until interrupted.
     Serve {
-        /// Where.
+        /// Address to listen on.
         #[arg(long, default_value = "127.0.0.1:8970")]
         listen: SocketAddr,
-        /// How long clusters take.
+        /// Duration of a cluster operation.
         #[arg(long, default_value = "20s")]
         cluster_takes: Span,
-        /// How long pools, node groups and add-ons take.
+        /// Duration of an operation on a node pool, node group or add-on.
         #[arg(long, default_value = "10s")]
         pool_takes: Span,
-        /// Names on a page of a list.
+        /// Number of items per page of a list.
         #[arg(long, default_value_t = 100)]
         page: usize,
-        /// A key of AWS that signatures are checked against, as ID:SECRET; may be given several times.
+        /// An AWS access key that signatures are verified against, as ID:SECRET. May be repeated.
         #[arg(long = "key", value_parser = pair, default_value = "AKIATESTCLOUD:test-cloud-secret")]
         keys: Vec<(String, String)>,
-        /// An application of Azure's, as ID:SECRET; may be given several times.
+        /// An Azure application's credentials, as ID:SECRET. May be repeated.
         #[arg(long = "application", value_parser = pair, default_value = "test-cloud:test-cloud-secret")]
         applications: Vec<(String, String)>,
     },
-    /// Prints what a control plane is started with so that it asks this cloud.
+    /// Print the environment variables that point a control plane at this cloud.
     Variables,
-    /// Edits a cluster, or a pool of it: the member at a JSON pointer becomes a value; `null` takes it away.
+    /// Set the field at a JSON pointer in a cluster or one of its node pools. The value `null` removes the field.
     Edit {
         cluster: String,
         pointer: String,
-        /// JSON.
+        /// The new value, as JSON.
         #[arg(value_parser = document)]
         value: Value,
         #[arg(long)]
         pool: Option<String>,
-        /// How long it takes, as something that others see running.
+        /// Duration of the edit, during which clients see a running operation.
         #[arg(long, default_value = "0s")]
         takes: Span,
     },
-    /// Whatever runs on a cluster is over.
+    /// Complete the running operations of a cluster immediately.
     Finish { cluster: String },
-    /// Makes the next requests go wrong.
+    /// Inject a fault into the next matching requests.
     Fault {
         /// JSON: kind (refused, unheard, lost, late, fails), method, path, times, status, code, message, seconds.
         #[arg(value_parser = document)]
         fault: Value,
     },
-    /// Makes a key of a service account of Google's, and prints it.
+    /// Create and print a Google service account key.
     GoogleKey { email: String },
-    /// Prints the whole state of a cluster.
+    /// Print the full state of a cluster.
     Show { cluster: String },
-    /// Prints all requests so far.
+    /// Print all requests so far.
     Log,
 }
 
 fn pair(text: &str) -> Result<(String, String), &'static str> {
-    let (id, secret) = text.split_once(':').ok_or("is not ID:SECRET")?;
+    let (id, secret) = text.split_once(':').ok_or("expected ID:SECRET")?;
     Ok((id.to_owned(), secret.to_owned()))
 }
 
@@ -100,17 +100,17 @@ fn document(text: &str) -> Result<Value, serde_json::Error> {
 
 #[derive(Debug, thiserror::Error)]
 pub enum Problem {
-    #[error("cannot listen: {0}")]
+    #[error("failed to listen: {0}")]
     Listen(#[from] std::io::Error),
     #[error(transparent)]
     Trust(#[from] TrustError),
-    #[error("the console: {0}")]
+    #[error("failed to reach the console: {0}")]
     Console(#[from] Failure),
-    #[error("the console's address: {0}")]
+    #[error("invalid --console address: {0}")]
     Url(#[from] http::Error),
-    #[error("the console's address: {0}")]
+    #[error("invalid --console address: {0}")]
     Address(#[from] std::net::AddrParseError),
-    #[error("the console answers {0}: {1}")]
+    #[error("the console returned {0}: {1}")]
     Refused(u16, String),
 }
 
@@ -139,7 +139,7 @@ pub async fn run(args: Flags) -> Result<(), Problem> {
             let served = tokio::spawn(cloud.serve(listener, stop.clone()));
             tokio::signal::ctrl_c().await?;
             stop.cancel();
-            // What serving ends with is no news: it was told to.
+            // The server was asked to stop, so its result is irrelevant.
             let _ = served.await;
             Ok(())
         }
@@ -182,7 +182,7 @@ pub async fn run(args: Flags) -> Result<(), Problem> {
     }
 }
 
-/// Asks the console and prints what it answers, unless that is nothing.
+/// Sends a request to the console, and prints the response unless it is empty.
 async fn ask(console: String, method: Method, path: String, body: Value) -> Result<(), Problem> {
     let http = Http::new(&Trust::new(None)?, None, Limits::default());
     let request = Request::builder()
@@ -196,7 +196,7 @@ async fn ask(console: String, method: Method, path: String, body: Value) -> Resu
         return Err(Problem::Refused(answer.status.as_u16(), words));
     }
     if !document.is_null() && document != json!({}) {
-        // Whoever reads may have read enough.
+        // The reader may have closed the pipe.
         let _ = writeln!(std::io::stdout(), "{document:#}");
     }
     Ok(())

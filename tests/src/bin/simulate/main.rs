@@ -1,6 +1,6 @@
-//! What a control plane is surrounded by, for the demo and for trying things: a member cluster, or a cloud.
+//! Simulates a member cluster or a cloud provider, for the demo and for manual testing.
 //!
-//! It is one program because each one more is linked anew when a release is built, which takes longer than the demo.
+//! Both are in one binary, because linking another binary in a release build takes longer than the demo runs.
 
 mod cloud;
 mod member;
@@ -9,7 +9,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
-/// A simulated member cluster, or a cloud with AKS, EKS and GKE in it.
+/// Simulate a member cluster, or a cloud with the AKS, EKS and GKE APIs.
 #[derive(Parser)]
 #[command(version, about)]
 enum Program {

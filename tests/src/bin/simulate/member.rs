@@ -1,4 +1,4 @@
-//! A member cluster: simulated, or a real Kubernetes control plane with a fake kubelet.
+//! `simulate member`: runs a simulated member cluster, or a real Kubernetes control plane with a fake kubelet.
 
 use std::{net::SocketAddr, path::PathBuf};
 
@@ -9,33 +9,33 @@ use evenkeel_tests::{
     real::Kubernetes,
 };
 
-/// A simulated Kubernetes cluster: its API server is real, its nodes are not.
+/// Simulate a Kubernetes cluster, with a working API server and fake nodes.
 ///
-/// Workloads become pods that get nodes and turn Ready. A kubeconfig with every right is written to --kubeconfig.
-/// With --control, `curl http://ADDRESS/` shows how it is broken, and
-/// `curl -X PUT -d '{"network":"hang"}' http://ADDRESS/` breaks it: network is open, refuse, hang or {"slow":"2s"},
-/// failing lists checks of /readyz, clockOffsetSeconds moves the controllers' clock, frozen stops them.
+/// Workloads create pods, which are scheduled and become Ready. An admin kubeconfig is written to --kubeconfig.
+/// With --control, `curl http://ADDRESS/` shows the injected faults, and
+/// `curl -X PUT -d '{"network":"hang"}' http://ADDRESS/` sets them: network is open, refuse, hang or {"slow":"2s"},
+/// failing lists the /readyz checks that fail, clockOffsetSeconds shifts the controllers' clock, and frozen stops them.
 #[derive(Args)]
 pub struct Flags {
     /// Name of the cluster, and of the context in its kubeconfig.
     #[arg(long, default_value = "member")]
     name: String,
-    /// Where to serve the API; port 0 takes a free one.
+    /// Address of the API server. Port 0 selects a free port.
     #[arg(long, default_value = "127.0.0.1:0", value_name = "ADDRESS")]
     bind: SocketAddr,
-    /// Where to write the kubeconfig.
+    /// File to write the admin kubeconfig to.
     #[arg(long, value_name = "FILE")]
     kubeconfig: PathBuf,
-    /// Where to write a kubeconfig with the rights of deploy/agent.yaml.
+    /// File to write a kubeconfig with the RBAC permissions of deploy/agent.yaml to.
     #[arg(long, value_name = "FILE")]
     agent_kubeconfig: Option<PathBuf>,
     /// Run etcd, kube-apiserver, kube-controller-manager and kube-scheduler from PATH, with a fake kubelet.
     #[arg(long, conflicts_with_all = ["bind", "control", "pods"])]
     real: bool,
-    /// Where to serve the switches, over plain HTTP.
+    /// Address of the fault injection endpoint, which uses plain HTTP.
     #[arg(long, value_name = "ADDRESS")]
     control: Option<SocketAddr>,
-    /// How many nodes.
+    /// Number of nodes.
     #[arg(long, default_value_t = 3)]
     nodes: usize,
     /// The regions that the nodes are spread over.
@@ -46,10 +46,10 @@ pub struct Flags {
         value_name = "REGION,…"
     )]
     regions: Vec<String>,
-    /// Zones in each region.
+    /// Number of zones in each region.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=26))]
     zones: u8,
-    /// How many pods run from the start.
+    /// Number of pods that run from the start.
     #[arg(long, default_value_t = 0)]
     pods: usize,
 }
@@ -58,7 +58,7 @@ type Error = Box<dyn std::error::Error>;
 
 pub async fn run(flags: Flags) -> Result<(), Error> {
     let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
-    // A signal during the start ends the programs that were started, too.
+    // A signal during startup also stops the processes that were already started.
     tokio::select! {
         served = serve(&flags) => served,
         interrupted = tokio::signal::ctrl_c() => Ok(interrupted?),

@@ -1,4 +1,4 @@
-//! Clusters.
+//! Simulated AKS managed clusters.
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ use crate::cloud::{
     version::{DEFAULT, is_known, minor, patched},
 };
 
-/// What is decided when a cluster is made, in its properties.
+/// The cluster properties that are immutable after creation.
 const FIXED: [&str; 9] = [
     "/dnsPrefix",
     "/nodeResourceGroup",
@@ -22,7 +22,7 @@ const FIXED: [&str; 9] = [
     "/apiServerAccessProfile/enablePrivateCluster",
     "/linuxProfile/adminUsername",
 ];
-/// What AKS says of a cluster, whatever it is sent.
+/// The cluster properties that are not copied from a request, because AKS sets them itself.
 const TOLD: [&str; 6] = [
     "eTag",
     "provisioningState",
@@ -32,10 +32,10 @@ const TOLD: [&str; 6] = [
     "agentPoolProfiles",
 ];
 
-/// A cluster, and what runs on it.
+/// A cluster and its running operation.
 #[derive(Clone)]
 pub(super) struct Cluster {
-    /// As a GET has it.
+    /// The cluster as a GET returns it.
     pub document: Value,
     pub running: Option<Running>,
 }
@@ -47,7 +47,7 @@ pub(super) fn missing([_, group, name]: [&str; 3]) -> Answer {
     refused(404, "ResourceNotFound", &why)
 }
 
-/// Azure compares its words without regard to case.
+/// Compares two values. Like Azure, it ignores the case of strings.
 pub(super) fn same(a: &Value, b: &Value) -> bool {
     match (a.as_str(), b.as_str()) {
         (Some(a), Some(b)) => a.eq_ignore_ascii_case(b),
@@ -55,7 +55,7 @@ pub(super) fn same(a: &Value, b: &Value) -> bool {
     }
 }
 
-/// Holds a request's conditions against the etag of what is there; `None`: there is nothing.
+/// Checks `If-Match` and `If-None-Match` against the resource's etag, which is `None` if the resource does not exist.
 pub(super) fn conditions(asked: Asked<'_>, etag: Option<&Value>) -> Result<(), Answer> {
     let (wanted, none) = (
         asked.call.header("if-match"),
@@ -127,7 +127,7 @@ pub(super) fn create(asked: Asked<'_>, id: [&str; 3]) -> Result<Cluster, Answer>
     });
     lay(&mut properties, &as_kept(wanted));
     if let Some(principal) = properties["servicePrincipalProfile"].as_object_mut() {
-        // It never comes back.
+        // AKS never returns the secret.
         principal.remove("secret");
     }
     properties["agentPoolProfiles"] = pools.into();
@@ -149,7 +149,7 @@ pub(super) fn create(asked: Asked<'_>, id: [&str; 3]) -> Result<Cluster, Answer>
     })
 }
 
-/// The service writes the name of one of its add-ons in a case of its own.
+/// Normalizes requested properties as AKS does: lowercases the `omsAgent` add-on's name, and drops server-set properties.
 fn as_kept(wanted: &Value) -> Value {
     let mut wanted = wanted.clone();
     if let Some(addons) = wanted["addonProfiles"].as_object_mut()
@@ -163,7 +163,7 @@ fn as_kept(wanted: &Value) -> Value {
     wanted
 }
 
-/// Lays a document over another; null leaves a member as it is.
+/// Merges `desired` into `current` recursively. A null leaves the field unchanged.
 fn lay(standing: &mut Value, wanted: &Value) {
     match (standing.as_object_mut(), wanted) {
         (Some(members), Value::Object(wanted)) => {
@@ -187,7 +187,7 @@ fn known(version: &Value, place: &str) -> Result<(), Answer> {
 }
 
 impl Cluster {
-    /// Nothing runs that excludes another operation.
+    /// Rejects the request if another operation is running.
     pub fn free(&self) -> Result<(), Answer> {
         let Some(running) = &self.running else {
             return Ok(());
@@ -205,7 +205,7 @@ impl Cluster {
         or(&self.document["properties"]["eTag"], "")
     }
 
-    /// A PUT: what is left out stays, pools are changed and neither made nor deleted.
+    /// Handles a PUT. Omitted fields keep their values. Pools can be updated, but not created or deleted.
     pub fn change(&mut self, asked: Asked<'_>) -> Result<Begun, Answer> {
         self.free()?;
         conditions(asked, Some(&self.etag()))?;
@@ -270,7 +270,7 @@ impl Cluster {
         })
     }
 
-    /// What is about the cluster is about its pools too: they take part in its states and get etags with it.
+    /// Starts an operation. A cluster operation also sets the provisioning state and a new etag on every pool.
     pub fn begin(&mut self, running: Running) {
         self.mark(running.pool.as_deref(), running.state);
         if running.pool.is_none() {
@@ -299,11 +299,11 @@ impl Cluster {
         }
     }
 
-    /// What ran is over; false: the cluster is gone.
+    /// Completes an operation. Returns `false` if it deleted the cluster.
     pub fn end(&mut self, running: &Running) -> bool {
         let pool = running.pool.as_deref();
         if let Some((code, message)) = &running.failure {
-            // A cluster's failure is not its pools'.
+            // A failed cluster operation does not mark the pools as failed.
             self.mark(None, "Succeeded");
             let thing = match pool {
                 None => Some(&mut self.document["properties"]),
@@ -340,7 +340,7 @@ impl Cluster {
         true
     }
 
-    /// For the console: a change that asks nobody. True: it takes its time.
+    /// Applies a console edit without validation. Returns whether the edit has a duration, and so needs an operation.
     pub fn edit(&mut self, edit: &Edit) -> Result<bool, &'static str> {
         let document = match &edit.pool {
             None => &mut self.document,
@@ -360,7 +360,7 @@ impl Cluster {
         Ok(!edit.lasts().is_zero())
     }
 
-    /// A kubeconfig; an administrator's has a token in it.
+    /// Returns the cluster's kubeconfig. The administrator's kubeconfig contains a token.
     pub fn way_in(&self, is_admin: bool) -> Answer {
         let host = self.document["properties"]["fqdn"].as_str();
         let user = if is_admin {
@@ -382,14 +382,14 @@ impl Cluster {
     }
 }
 
-/// What was wrong with it is over.
+/// Clears the provisioning error of a cluster or pool.
 fn well(thing: &mut Value) {
     if let Some(members) = thing.as_object_mut() {
         members.remove("status");
     }
 }
 
-/// The state while a version becomes another: one minor at a time, and never back.
+/// Validates a version change, and returns its provisioning state. Downgrades and skipped minor versions are rejected.
 fn upgrade(standing: &Value, wanted: &Value) -> Result<&'static str, Answer> {
     if standing == wanted {
         return Ok("Updating");
@@ -411,6 +411,6 @@ fn upgrade(standing: &Value, wanted: &Value) -> Result<&'static str, Answer> {
         wanted.unwrap_or_default(),
         from + 1
     );
-    // The same code as that of a cluster that is busy; the status tells them apart.
+    // AKS uses the same error code for a busy cluster. Only the HTTP status differs.
     Err(unfit(400, "OperationNotAllowed", &why))
 }

@@ -1,4 +1,4 @@
-//! The authority, and the identity of machines.
+//! Azure token endpoints: Microsoft Entra ID, and the managed identity endpoint of the instance metadata service.
 
 use serde_json::{Value, json};
 
@@ -8,10 +8,10 @@ use crate::cloud::{
     call::{Answer, Outcome, pairs},
 };
 
-/// The directory that everything is in.
+/// The ID of the only tenant.
 const DIRECTORY: &str = "72f988bf-0000-0000-0000-2d7cd011db47";
 
-/// The answer to a request for a token; `None`: it is for something else.
+/// Handles a token request. Returns `None` if the path is not a token endpoint.
 pub(super) fn answer(tokens: &mut Tokens, asked: Asked<'_>, parts: &[&str]) -> Option<Outcome> {
     match parts {
         [_, "oauth2", "v2.0", "token"] => Some(application(tokens, asked)),
@@ -20,7 +20,7 @@ pub(super) fn answer(tokens: &mut Tokens, asked: Asked<'_>, parts: &[&str]) -> O
     }
 }
 
-/// Tells whoever has no token where there are some.
+/// Builds the 401 response that points an unauthenticated client to the token issuer.
 pub(super) fn challenge() -> Answer {
     let message = "Authentication failed. The 'Authorization' header is missing.";
     let mut answer = super::refused(401, "AuthenticationFailed", message);
@@ -31,7 +31,7 @@ pub(super) fn challenge() -> Answer {
     answer
 }
 
-/// Client credentials: a secret, or the assertion of a federated identity, which is known like one here.
+/// Handles the client credentials grant. A federated identity's assertion is compared with the secret, like a secret.
 fn application(tokens: &mut Tokens, asked: Asked<'_>) -> Outcome {
     let form = pairs(&String::from_utf8_lossy(&asked.call.body));
     let field = |name: &str| {
@@ -69,7 +69,7 @@ fn machine(tokens: &mut Tokens, asked: Asked<'_>) -> Outcome {
     }
     let audience = asked.call.asked("resource").unwrap_or(AUDIENCE);
     let mut document = given(tokens, asked, audience);
-    // This one writes a text.
+    // The metadata service returns this number as a string.
     document["expires_in"] = document["expires_in"].to_string().into();
     Ok(Answer::json(&document))
 }

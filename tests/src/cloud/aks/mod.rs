@@ -1,7 +1,7 @@
-//! AKS behind Azure's Resource Manager, with the authority that gives tokens for it.
+//! Simulated AKS behind Azure Resource Manager, with its token endpoints.
 //!
-//! A change shows at once, beside a state that says that it is on its way. One that fails leaves the document as it was
-//! asked for, and the state `Failed`.
+//! A change is visible immediately, together with a provisioning state that shows it in progress. A failed change leaves the
+//! requested values in the resource, with the state `Failed`.
 
 mod cluster;
 mod login;
@@ -21,46 +21,46 @@ use super::{
     token::{Fault, Tokens},
 };
 
-/// What tokens for the Resource Manager are for, wherever it is.
+/// The audience of Resource Manager tokens, regardless of the endpoint's address.
 const AUDIENCE: &str = "https://management.azure.com";
 
-/// Operations that are remembered.
+/// The number of operations at which the completed ones are discarded.
 const KEPT: usize = 1_000;
 
-/// Subscription, resource group and name, in lower case: Azure does not tell cases apart.
+/// Subscription, resource group and name, in lower case because Azure ignores case.
 type Id = [String; 3];
 
-/// All of it.
+/// The state of the simulated AKS.
 #[derive(Clone, Default)]
 pub(super) struct Aks {
     tokens: Tokens,
     /// Resource groups, by subscription and name.
     homes: BTreeSet<[String; 2]>,
     clusters: BTreeMap<Id, Cluster>,
-    /// Operations, those that are over too, by their ids.
+    /// Running and completed operations, by ID.
     operations: BTreeMap<String, Operation>,
 }
 
 #[derive(Clone)]
 struct Operation {
     document: Value,
-    /// The one path and query under which it is told of.
+    /// The exact path and query under which the operation can be polled.
     target: String,
 }
 
-/// What runs on a cluster: one thing at a time.
+/// The running operation of a cluster. There is at most one.
 #[derive(Clone)]
 struct Running {
-    /// The operation's id.
+    /// The operation's ID.
     id: String,
-    /// The pool that it is about; `None`: the cluster.
+    /// The pool that the operation applies to, or `None` for the cluster.
     pool: Option<String>,
     state: &'static str,
     ends: Timestamp,
     failure: Option<(String, String)>,
 }
 
-/// What a request began.
+/// An operation that a request starts.
 #[derive(Clone)]
 struct Begun {
     status: u16,
@@ -68,7 +68,7 @@ struct Begun {
     state: &'static str,
 }
 
-/// A refusal of the Resource Manager's own.
+/// Builds an error in Resource Manager's format.
 fn refused(status: u16, code: &str, message: &str) -> Answer {
     Answer::of(
         status,
@@ -76,13 +76,13 @@ fn refused(status: u16, code: &str, message: &str) -> Answer {
     )
 }
 
-/// A refusal of the service behind it, which wraps nothing.
+/// Builds an error in the format of the AKS resource provider, which has no `error` wrapper.
 fn unfit(status: u16, code: &str, message: &str) -> Answer {
     Answer::of(status, &json!({"code": code, "message": message}))
 }
 
 impl Aks {
-    /// A token for the Resource Manager.
+    /// Issues a Resource Manager token.
     pub fn token(&mut self, now: Timestamp) -> String {
         self.tokens.give("eyJ0eXAiOiJKV1Qi", AUDIENCE, now).0
     }
@@ -200,7 +200,7 @@ impl Aks {
         self.begin(asked, key, &begun)
     }
 
-    /// From now on it runs, and is followed under an address that is its own.
+    /// Starts an operation, and returns the response with its polling URL.
     fn begin(&mut self, asked: Asked<'_>, key: &Id, begun: &Begun) -> Outcome {
         let Some(cluster) = self.clusters.get_mut(key) else {
             return Err(refused(500, "InternalServerError", "the cluster is gone"));
@@ -268,13 +268,13 @@ impl Aks {
         });
     }
 
-    /// For the console: the clusters of a name, whatever their groups.
+    /// Returns the cluster `name` in any resource group, for the console.
     pub fn state(&mut self, name: &str, now: Timestamp) -> Option<Value> {
         self.settle(now);
         Some(self.find(name)?.document.clone())
     }
 
-    /// For the console.
+    /// Applies a console edit.
     pub fn edit(&mut self, name: &str, edit: &Edit, now: Timestamp) -> Result<(), &'static str> {
         self.settle(now);
         let cluster = self.find(name).ok_or("no such cluster")?;
@@ -295,7 +295,7 @@ impl Aks {
         Ok(())
     }
 
-    /// For the console: what runs on a cluster is over.
+    /// Completes the cluster's running operation immediately, for the console.
     pub fn finish(&mut self, name: &str, now: Timestamp) -> Result<(), &'static str> {
         let cluster = self.find(name).ok_or("no such cluster")?;
         if let Some(running) = &mut cluster.running {

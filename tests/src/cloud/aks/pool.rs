@@ -1,4 +1,4 @@
-//! Agent pools.
+//! Simulated AKS agent pools.
 
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -10,7 +10,7 @@ use crate::cloud::{
     version::{is_ahead, patched},
 };
 
-/// What AKS says of a pool, whatever it is sent.
+/// The pool properties that are not copied from a request, because AKS sets them itself.
 const TOLD: [&str; 6] = [
     "name",
     "eTag",
@@ -19,7 +19,7 @@ const TOLD: [&str; 6] = [
     "currentOrchestratorVersion",
     "nodeImageVersion",
 ];
-/// What is decided when a pool is made.
+/// The pool properties that are immutable after creation.
 const FIXED: [&str; 9] = [
     "type",
     "vmSize",
@@ -32,7 +32,7 @@ const FIXED: [&str; 9] = [
     "vnetSubnetID",
 ];
 
-/// A new pool out of what was asked for.
+/// Builds a new pool from the requested properties and the defaults.
 pub(super) fn create(name: &str, wanted: &Value, version: &Value) -> Result<Value, Answer> {
     let mut pool = json!({
         "name": name,
@@ -65,7 +65,7 @@ pub(super) fn create(name: &str, wanted: &Value, version: &Value) -> Result<Valu
     Ok(pool)
 }
 
-/// A pool after a change. `whole`: what is left out is not kept, unless it can never change.
+/// Returns the updated pool. With `replace`, omitted mutable properties are reset to their defaults.
 pub(super) fn changed(
     standing: &Value,
     wanted: &Value,
@@ -100,7 +100,7 @@ pub(super) fn changed(
     Ok(pool)
 }
 
-/// Lays members over a pool; null leaves one as it is.
+/// Copies the requested properties into a pool. A null leaves the property unchanged.
 fn lay(pool: &mut Value, wanted: &Value) {
     let members = wanted.as_object().into_iter().flatten();
     for (name, value) in
@@ -143,7 +143,7 @@ impl Cluster {
         &self.document["properties"]["agentPoolProfiles"]
     }
 
-    /// A pool by its own path: its profile is its properties.
+    /// Returns a pool as its own resource, whose properties are the pool's profile.
     pub(super) fn show_pool(&self, name: &str) -> Outcome {
         let missing = || {
             let why = format!("Could not find the agent pool {name}.");
@@ -237,7 +237,7 @@ fn last_one() -> Answer {
     unfit(400, "SystemPoolRequired", why)
 }
 
-/// Another etag, for a pool or for a cluster's properties.
+/// Sets a new etag on a pool or on a cluster's properties.
 pub(super) fn stamp(document: &mut Value) {
     document["eTag"] = Uuid::new_v4().to_string().into();
 }

@@ -1,4 +1,4 @@
-//! Add-ons.
+//! Simulated EKS add-ons.
 
 use http::Method;
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! Updates of clusters: configuration and version.
+//! Configuration and version updates of simulated EKS clusters.
 
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -93,7 +93,7 @@ impl Cluster {
         Ok(self.begin(context, None, "VersionUpdate", set, &params))
     }
 
-    /// The answer to a request that was made before.
+    /// Returns the original response if `token` is the idempotency token of an earlier update.
     pub(super) fn again(&self, group: Option<&str>, token: &str) -> Option<Answer> {
         let mut of = self
             .updates
@@ -130,7 +130,7 @@ impl Cluster {
         Answer::json(&json!({"update": document}))
     }
 
-    /// The cluster must be ACTIVE before something of it is made or changed.
+    /// Rejects the request unless the cluster is ACTIVE or UPDATING.
     pub(super) fn ready(&self) -> Result<(), Answer> {
         if matches!(self.thing.status(), "ACTIVE" | "UPDATING") {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Clusters.
+//! Simulated EKS clusters.
 
 use http::Method;
 use serde_json::{Value, json};
@@ -96,7 +96,7 @@ impl Eks {
     }
 }
 
-/// All kinds of logs, those that are on and those that are off.
+/// Builds the logging configuration, which lists every log type as either enabled or disabled.
 fn logging(asked: &Value) -> Value {
     let entries = asked["clusterLogging"].as_array().into_iter().flatten();
     let on = entries.filter(|entry| entry["enabled"] == true);
@@ -153,7 +153,7 @@ impl Cluster {
         Ok(Answer::json(&json!({"cluster": self.thing.document})))
     }
 
-    /// Nothing runs that excludes a change of the cluster.
+    /// Rejects the request while the cluster is being created, updated or deleted.
     pub(super) fn free(&self, what: &str) -> Result<(), Answer> {
         let name = self.name();
         let mut running = self.updates.iter().filter(|update| update.group.is_none());
@@ -163,7 +163,7 @@ impl Cluster {
                 "Cannot {what} because cluster {name} currently has update {id} in progress"
             )));
         }
-        // A cluster that could not be made or deleted may be deleted.
+        // A cluster whose creation or deletion failed can still be deleted.
         if matches!(self.thing.status(), "CREATING" | "DELETING") {
             let status = self.thing.status();
             return Err(in_use(&format!(

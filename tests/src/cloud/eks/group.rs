@@ -1,4 +1,4 @@
-//! Node groups.
+//! Simulated EKS node groups.
 
 use http::Method;
 use serde_json::{Value, json};
@@ -235,7 +235,7 @@ impl Cluster {
             set.push(("/version".to_owned(), body["version"].clone()));
             params.push(json!({"type": "Version", "value": version}));
         } else if group.document["amiType"] != "CUSTOM" {
-            // Whoever asks for no version gets that of the control plane.
+            // Without a requested version, the node group is upgraded to the control plane's version.
             let standing = self.thing.document["version"].clone();
             set.push(("/version".to_owned(), standing));
         }

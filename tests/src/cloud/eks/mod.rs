@@ -1,4 +1,4 @@
-//! EKS: clusters, node groups, updates, add-ons and tags, with the states and refusals of the real one.
+//! Simulated EKS: clusters, node groups, updates, add-ons and tags, with the states and errors of the real service.
 
 mod addon;
 mod change;
@@ -22,7 +22,7 @@ use super::{
     signature::Scope,
 };
 
-/// The account that all of it is in.
+/// The ID of the only AWS account.
 pub(super) const ACCOUNT: &str = "111122223333";
 
 /// All clusters, by region and name, and the launch templates of their node groups.
@@ -32,15 +32,15 @@ pub(super) struct Eks {
     pub templates: Templates,
 }
 
-/// Something that exists after a while, and is gone after a while.
+/// A cluster, node group or add-on. Its creation and its deletion are asynchronous.
 #[derive(Clone)]
 struct Thing {
     document: Value,
-    /// When its state changes by itself.
+    /// When the pending creation or deletion completes.
     turns: Option<Timestamp>,
-    /// What makes a repeated request the same one.
+    /// The idempotency token of the create request.
     token: String,
-    /// What it fails with when it turns.
+    /// The error code and message with which the pending creation or deletion will fail.
     failure: Option<(String, String)>,
 }
 
@@ -58,12 +58,12 @@ struct Update {
     group: Option<String>,
     token: String,
     ends: Timestamp,
-    /// What becomes of which member of the document.
+    /// The new values by JSON pointer, which are applied when the update succeeds.
     set: Vec<(String, Value)>,
     failure: Option<(String, String)>,
 }
 
-/// What a request is answered in.
+/// A request, with the state that its handler needs.
 #[derive(Clone, Copy)]
 struct Context<'a> {
     call: &'a Call,
@@ -75,7 +75,7 @@ struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// What an operation that is begun now fails with.
+    /// Returns the injected error, if any, for an operation that this request starts.
     fn failure(&self) -> Option<(String, String)> {
         self.asked.failure()
     }
@@ -88,12 +88,12 @@ impl Context<'_> {
             .to_owned()
     }
 
-    /// Seconds since 1970, as times are given in.
+    /// Returns the current time in EKS's format, Unix seconds.
     fn time(&self) -> Value {
         json!(self.now.as_second())
     }
 
-    /// One page of names.
+    /// Returns the requested page of `names`.
     fn page(&self, field: &str, names: &[String]) -> Outcome {
         let start = match self.call.asked("nextToken") {
             Some(token) => token
@@ -133,7 +133,7 @@ impl Thing {
         self.status() == "ACTIVE"
     }
 
-    /// What was begun is over, if it is time. False: it is gone.
+    /// Completes the pending creation or deletion if it is due. Returns `false` if the resource is now deleted.
     fn settle(&mut self, failed: &str, now: Timestamp) -> bool {
         if self.turns.is_none_or(|turns| turns > now) {
             return true;
@@ -193,7 +193,7 @@ impl Cluster {
         self.thing.settle("FAILED", now)
     }
 
-    /// Things are UPDATING while an update of them runs.
+    /// Sets the status of the cluster and of each node group to UPDATING while it has a running update.
     fn show_updates(&mut self) {
         let running = |of: Option<&String>| {
             let mut running = self
@@ -267,7 +267,7 @@ impl Eks {
         }
     }
 
-    /// For the console: everything about a cluster, whatever its region.
+    /// Returns the full state of the cluster `name` in any region, for the console.
     pub fn state(&mut self, name: &str, now: Timestamp) -> Option<Value> {
         self.settle(now);
         let cluster = self.find(name)?;
@@ -290,7 +290,7 @@ impl Eks {
         }))
     }
 
-    /// For the console: an edit that asks nobody. One that lasts is an update like any other.
+    /// Applies a console edit without validation. It appears as a regular update.
     pub fn edit(&mut self, name: &str, edit: &Edit, now: Timestamp) -> Result<(), &'static str> {
         self.settle(now);
         let cluster = self.find(name).ok_or("no such cluster")?;
@@ -310,7 +310,7 @@ impl Eks {
         Ok(())
     }
 
-    /// For the console: what runs on a cluster is over.
+    /// Completes the cluster's running updates immediately, for the console.
     pub fn finish(&mut self, name: &str, now: Timestamp) -> Result<(), &'static str> {
         let cluster = self.find(name).ok_or("no such cluster")?;
         for update in &mut cluster.updates {

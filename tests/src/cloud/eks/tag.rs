@@ -1,4 +1,4 @@
-//! Tags, of whatever has an ARN.
+//! Tags of simulated EKS clusters and node groups, addressed by ARN.
 
 use http::Method;
 use serde_json::{Value, json};

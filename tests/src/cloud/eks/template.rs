@@ -1,4 +1,4 @@
-//! Launch templates of EC2, and what EKS makes of them.
+//! Simulated EC2 launch templates, and EKS's validation of them.
 
 use std::collections::BTreeMap;
 
@@ -8,11 +8,11 @@ use uuid::Uuid;
 
 use super::{Answer, Outcome, invalid};
 
-/// Parameters and values, as a form has them.
+/// The parameters and values of a form.
 type Form = [(String, String)];
 
-/// Members of a template's data, as requests and as answers name them; those that are lists in answers end in `Set`. What is
-/// not here is refused, as a misspelt parameter is.
+/// Launch template data fields, as named in requests and in responses. Lists end in `Set` in responses. Any other field is
+/// rejected as an unknown parameter.
 const NAMES: [(&str, &str); 18] = [
     ("BlockDeviceMapping", "blockDeviceMappingSet"),
     ("DeviceName", "deviceName"),
@@ -34,7 +34,7 @@ const NAMES: [(&str, &str); 18] = [
     ("EbsOptimized", "ebsOptimized"),
 ];
 
-/// All templates.
+/// All launch templates.
 #[derive(Clone, Default)]
 pub(in crate::cloud) struct Templates(Vec<Template>);
 
@@ -43,7 +43,7 @@ struct Template {
     id: String,
     name: String,
     token: String,
-    /// By number; the first is the default.
+    /// Versions by number. Version 1 is the default.
     versions: BTreeMap<u64, Version>,
     last: u64,
 }
@@ -71,7 +71,7 @@ fn value<'a>(form: &'a Form, name: &str) -> &'a str {
     found.map_or("", |(_, value)| value)
 }
 
-/// What stands below a name, without that name.
+/// Returns the parameters under the prefix `name`, without that prefix.
 fn below(form: &Form, name: &str) -> Vec<(String, String)> {
     let inside = form.iter().filter_map(|(key, value)| {
         let rest = key.strip_prefix(name)?;
@@ -81,7 +81,7 @@ fn below(form: &Form, name: &str) -> Vec<(String, String)> {
     inside.collect()
 }
 
-/// A template's data as answers have it.
+/// Renders launch template data as response XML.
 fn told(data: &Form) -> Result<String, Answer> {
     let mut text = String::new();
     let mut heads = Vec::new();
@@ -146,7 +146,7 @@ impl Template {
 }
 
 impl Templates {
-    /// The answer to a request of EC2; `None`: it is not about templates.
+    /// Handles an EC2 request. Returns `None` if its action does not concern launch templates.
     pub fn answer(&mut self, form: &Form, page: usize) -> Option<Outcome> {
         let action = value(form, "Action");
         let body = match action {
@@ -256,7 +256,7 @@ impl Templates {
         Ok(String::new())
     }
 
-    /// For the console: a template's versions with their data, by its name; null when there is none.
+    /// Returns a template's versions with their data, or null if it does not exist, for the console.
     pub fn state(&self, name: &str) -> Value {
         let Some(template) = self.0.iter().find(|one| one.name == name) else {
             return Value::Null;
@@ -268,8 +268,8 @@ impl Templates {
         Value::Object(versions.collect())
     }
 
-    /// For the console: a template's next version, which is like its last one but for these parameters; the template is made
-    /// where there is none. Its id, and the version's number.
+    /// Adds a version that equals the latest one except for the parameters in `set`, for the console. Creates the template if
+    /// it does not exist. Returns the template's ID and the new version number.
     pub fn edit(&mut self, name: &str, set: &[(&str, &str)]) -> (String, String) {
         let at = self.0.iter().position(|one| one.name == name);
         let at = at.unwrap_or_else(|| {
@@ -296,7 +296,7 @@ impl Templates {
         (template.id.clone(), template.add(version).to_string())
     }
 
-    /// The version that a request to EKS names: as node groups show it, and its data.
+    /// Resolves the launch template of an EKS request. Returns the reference as node groups show it, and the version's data.
     pub(super) fn named(&self, asked: &Value) -> Result<(Value, &Form), Answer> {
         if asked["id"].is_string() == asked["name"].is_string() {
             return Err(invalid(
@@ -316,7 +316,7 @@ impl Templates {
     }
 }
 
-/// What EKS does not take together with a version of a launch template.
+/// Rejects the node group fields that EKS does not allow together with this launch template data.
 pub(super) fn check(body: &Value, data: &Form) -> Result<(), Answer> {
     let (image, user) = (value(data, "ImageId"), value(data, "UserData"));
     let user = BASE64_STANDARD.decode(user).unwrap_or_default();
@@ -340,12 +340,12 @@ pub(super) fn check(body: &Value, data: &Form) -> Result<(), Answer> {
     Err(invalid(why))
 }
 
-/// Whether a version has an image of its own.
+/// Returns whether the data specifies a custom AMI.
 pub(super) fn has_image(data: &Form) -> bool {
     !value(data, "ImageId").is_empty()
 }
 
-/// Whether a version names a type of instances.
+/// Returns whether the data specifies an instance type.
 pub(super) fn has_type(data: &Form) -> bool {
     !value(data, "InstanceType").is_empty()
 }

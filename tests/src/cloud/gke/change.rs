@@ -1,4 +1,4 @@
-//! Changes of clusters.
+//! Updates and deletion of simulated GKE clusters.
 
 use http::Method;
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ use crate::cloud::{
     version::{is_known, minor},
 };
 
-/// Members of an update that may go together, and what they change.
+/// Groups of update fields that may be sent together, each field with the JSON pointer that it sets.
 const UPDATES: [&[(&str, &str)]; 6] = [
     &[
         ("desiredLoggingService", "/loggingService"),
@@ -26,7 +26,7 @@ const UPDATES: [&[(&str, &str)]; 6] = [
     &[("desiredReleaseChannel", "/releaseChannel")],
 ];
 
-/// What a request to a cluster begins; `verb` is what follows its name.
+/// Returns the operation that a cluster request starts. `verb` is the custom method after the colon in the path.
 pub(super) fn of_cluster(asked: Asked<'_>, cluster: &Value, verb: &str) -> Result<Begun, Answer> {
     let body = asked.call.json();
     let set = match (&asked.call.method, verb) {
@@ -74,7 +74,7 @@ pub(super) fn of_cluster(asked: Asked<'_>, cluster: &Value, verb: &str) -> Resul
     Ok(updating(None, set))
 }
 
-/// An update of a cluster. While it upgrades, the cluster says so; all else is only to be seen in the operations.
+/// Builds a cluster update. Only an upgrade changes the cluster's status. Other updates are visible only as operations.
 fn updating(status: Option<&'static str>, set: Vec<(String, Value)>) -> Begun {
     let kind = if status.is_some() {
         "UPGRADE_MASTER"
@@ -123,7 +123,7 @@ fn update(cluster: &Value, update: &Value) -> Result<Begun, Answer> {
                     vec![((*to).to_owned(), full(value).into())],
                 ));
             }
-            // Add-ons that are not named stay as they are.
+            // Add-ons that the request omits are unchanged.
             "desiredAddonsConfig" => {
                 for (name, addon) in value.as_object().into_iter().flatten() {
                     let policies = cluster["networkPolicy"]["enabled"] == true;
@@ -140,7 +140,7 @@ fn update(cluster: &Value, update: &Value) -> Result<Begun, Answer> {
     Ok(updating(None, set))
 }
 
-/// An etag that is sent must be the one of what is there.
+/// Rejects an update whose etag is set and differs from the resource's.
 pub(super) fn holds(thing: &Value, update: &Value) -> Result<(), Answer> {
     if update["etag"].is_null() || update["etag"] == thing["etag"] {
         return Ok(());
@@ -168,7 +168,7 @@ fn upgrade(standing: &Value, wanted: &str) -> Result<(), Answer> {
     Err(invalid(&why))
 }
 
-/// An operation is over, and has its effect.
+/// Applies the result of a completed operation to the cluster.
 pub(super) fn end(
     cluster: &mut Value,
     kind: &str,

@@ -1,4 +1,4 @@
-//! New clusters.
+//! Creation of simulated GKE clusters.
 
 use serde_json::{Value, json};
 
@@ -9,7 +9,7 @@ use crate::cloud::{
     version::{DEFAULT, is_known, patched},
 };
 
-/// A version with everything that Google puts to it.
+/// Expands a version to GKE's full form, such as `1.34.7-gke.1200`.
 pub(super) fn full(version: &str) -> String {
     if version.contains("-gke.") {
         version.to_owned()
@@ -18,7 +18,7 @@ pub(super) fn full(version: &str) -> String {
     }
 }
 
-/// A cluster out of what was asked for.
+/// Builds a new cluster from the request and the defaults.
 pub(super) fn cluster(asked: Asked<'_>, id: &Id, wanted: &Value) -> Result<Value, Answer> {
     let [project, place, name] = id;
     if name.is_empty() {
@@ -31,7 +31,7 @@ pub(super) fn cluster(asked: Asked<'_>, id: &Id, wanted: &Value) -> Result<Value
         )));
     }
     let version = full(version);
-    // A region has three zones, and is no zone itself.
+    // A zone name ends in a single letter. Any other location is a region with three zones.
     let is_zone = place.rsplit('-').next().is_some_and(|last| last.len() == 1);
     let zones = if is_zone {
         json!([place])
@@ -106,7 +106,7 @@ pub(super) fn cluster(asked: Asked<'_>, id: &Id, wanted: &Value) -> Result<Value
         .contains(&member.as_str())
     }) {
         match value {
-            // Add-ons that are not named stay as they are.
+            // Add-ons that the request omits keep their defaults.
             Value::Object(members) if member == "addonsConfig" => {
                 for (name, addon) in members {
                     cluster[member][name] = addon.clone();

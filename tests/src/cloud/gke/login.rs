@@ -1,5 +1,4 @@
-//! Who gives tokens for Google's APIs: for the key of a service account, for the token of another's directory, and to the
-//! machines.
+//! Google token endpoints: the OAuth exchange of a service account's signed JWT, and the metadata server.
 
 use std::collections::BTreeMap;
 
@@ -22,31 +21,31 @@ use crate::cloud::{
     token::{Fault, Tokens},
 };
 
-/// What tokens are for.
+/// The OAuth scope of the issued tokens.
 const AUDIENCE: &str = "https://www.googleapis.com/auth/cloud-platform";
-/// Whom assertions are for, wherever they are sent.
+/// The required audience of assertions, regardless of the endpoint's address.
 const EXCHANGE: &str = "https://oauth2.googleapis.com/token";
 
-/// Service accounts with their keys, and the tokens that were given out.
+/// Service account keys, and the issued tokens.
 #[derive(Clone, Default)]
 pub(crate) struct Accounts {
     tokens: Tokens,
-    /// Public keys by their ids.
+    /// Public keys by key ID.
     keys: BTreeMap<String, Vec<u8>>,
 }
 
 impl Accounts {
-    /// A token.
+    /// Issues an access token.
     pub fn token(&mut self, now: Timestamp) -> String {
         self.tokens.give("ya29", AUDIENCE, now).0
     }
 
-    /// Whether a request has a good token.
+    /// Checks that the request has a valid token.
     pub fn check(&self, asked: Asked<'_>) -> Result<(), Fault> {
         self.tokens.check(asked.call, AUDIENCE, asked.now)
     }
 
-    /// A new key of a service account, as Google gives it out: once. `None`: there is no randomness.
+    /// Creates a service account key file. Like Google, keeps only the public key. Returns `None` if key generation fails.
     pub fn key(&mut self, email: &str) -> Option<Value> {
         let pair = KeyPair::generate(KeySize::Rsa2048).ok()?;
         let der = AsDer::<Pkcs8V1Der<'_>>::as_der(&pair).ok()?;
@@ -64,7 +63,7 @@ impl Accounts {
         }))
     }
 
-    /// The answer to a request for a token; `None`: it is for something else.
+    /// Handles a token request. Returns `None` if the path is not a token endpoint.
     pub fn answer(&mut self, asked: Asked<'_>, parts: &[&str]) -> Option<Outcome> {
         match parts {
             ["token"] => Some(self.exchange(asked)),
@@ -114,7 +113,7 @@ impl Accounts {
         }
     }
 
-    /// The claims of an assertion that one of the keys signed.
+    /// Returns the claims of an assertion if one of the known keys signed it.
     fn claims(&self, assertion: &str) -> Option<Value> {
         let (signed, signature) = assertion.rsplit_once('.')?;
         let (head, claims) = signed.split_once('.')?;

@@ -1,6 +1,6 @@
-//! GKE: clusters with node pools, where one operation runs at a time, and the services that give tokens for it.
+//! Simulated GKE: clusters and node pools, with one operation at a time per cluster, and the token endpoints.
 //!
-//! What an operation changes is there when it is done.
+//! A change becomes visible when its operation completes.
 
 mod change;
 mod create;
@@ -23,18 +23,18 @@ use super::{
     token::Fault,
 };
 
-/// Operations that are remembered.
+/// The number of operations at which the completed ones are discarded.
 const KEPT: usize = 1_000;
 
 /// Project, location and name.
 type Id = [String; 3];
 
-/// All of it.
+/// The state of the simulated GKE.
 #[derive(Clone, Default)]
 pub(super) struct Gke {
     pub accounts: Accounts,
     clusters: BTreeMap<Id, Value>,
-    /// Those that are over too.
+    /// Running and completed operations.
     operations: Vec<Operation>,
 }
 
@@ -47,16 +47,16 @@ struct Operation {
     failure: Option<(String, String)>,
 }
 
-/// What a request began.
+/// An operation that a request starts.
 #[derive(Clone)]
 struct Begun {
-    /// `UPDATE_CLUSTER`
+    /// The operation type, such as `UPDATE_CLUSTER`.
     kind: &'static str,
-    /// The pool that it is about; `None`: the cluster.
+    /// The pool that the operation applies to, or `None` for the cluster.
     pool: Option<String>,
-    /// What the status of that is meanwhile; `None`: it stays.
+    /// The status of the cluster or pool during the operation, or `None` to leave it unchanged.
     status: Option<&'static str>,
-    /// What becomes of which member of the cluster or pool.
+    /// The new values of the cluster or pool, by JSON pointer.
     set: Vec<(String, Value)>,
 }
 
@@ -75,7 +75,7 @@ fn missing(message: &str) -> Answer {
     refused(404, "NOT_FOUND", message)
 }
 
-/// What tells one state of something from another.
+/// Hashes a value, for label fingerprints and resource versions.
 fn fingerprint(value: &Value) -> String {
     let text = match value {
         Value::Null => String::new(),
@@ -133,7 +133,7 @@ impl Gke {
             }
             ["clusters"] if method == Method::POST => self.create(asked, project, place),
             ["clusters", name, rest @ ..] => {
-                // `name:verb`, for a cluster or a pool.
+                // A custom method follows the name, as in `name:verb`.
                 let (name, verb) = name.split_once(':').unwrap_or((name, ""));
                 let id = [project, place, name].map(str::to_owned);
                 let Some(cluster) = self.clusters.get(&id) else {
@@ -186,7 +186,7 @@ impl Gke {
         Ok(self.begin(asked, id, begun))
     }
 
-    /// Nothing runs that excludes another operation.
+    /// Rejects the request if the cluster has a running operation.
     fn free(&self, id: &Id) -> Result<(), Answer> {
         let mut running = self.operations.iter();
         let running = running.find(|one| one.cluster == *id && one.document["status"] != "DONE");
@@ -255,13 +255,13 @@ impl Gke {
         }
     }
 
-    /// For the console.
+    /// Returns the cluster `name` in any project and location, for the console.
     pub fn state(&mut self, name: &str, now: Timestamp) -> Option<Value> {
         self.settle(now);
         self.clusters.get(&self.find(name)?).cloned()
     }
 
-    /// For the console: an edit that asks nobody. One that lasts is an operation like any other.
+    /// Applies a console edit without validation. It appears as a regular operation.
     pub fn edit(&mut self, name: &str, edit: &Edit, now: Timestamp) -> Result<(), &'static str> {
         self.settle(now);
         let id = self.find(name).ok_or("no such cluster")?;
@@ -281,7 +281,7 @@ impl Gke {
         Ok(())
     }
 
-    /// For the console: what runs on a cluster is over.
+    /// Completes the cluster's running operations immediately, for the console.
     pub fn finish(&mut self, name: &str, now: Timestamp) -> Result<(), &'static str> {
         let id = self.find(name).ok_or("no such cluster")?;
         for operation in self.operations.iter_mut().filter(|one| one.cluster == id) {
@@ -331,7 +331,7 @@ impl Operation {
     }
 }
 
-/// Sets members, and gives what they are in another state its marks.
+/// Sets fields of a cluster or pool, and gives it a new etag.
 fn apply(thing: &mut Value, members: &[(String, Value)]) {
     for (place, value) in members {
         set(thing, place, value);

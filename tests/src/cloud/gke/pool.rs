@@ -1,4 +1,4 @@
-//! Node pools.
+//! Simulated GKE node pools.
 
 use http::Method;
 use serde_json::{Value, json};
@@ -11,7 +11,7 @@ use crate::cloud::{
     version::{is_ahead, is_known},
 };
 
-/// Members of an update that may go together, and what they change.
+/// Groups of related update fields, each field with the JSON pointer that it sets.
 const UPDATES: [&[(&str, &str)]; 6] = [
     &[
         ("nodeVersion", "/version"),
@@ -24,7 +24,7 @@ const UPDATES: [&[(&str, &str)]; 6] = [
     &[("taints", "/config/taints")],
 ];
 
-/// A pool out of what was asked for.
+/// Builds a new pool from the request and the defaults.
 pub(super) fn create(wanted: &Value, version: &str, zones: &Value) -> Result<Value, Answer> {
     let name = wanted["name"].as_str().unwrap_or_default();
     if name.is_empty() {
@@ -89,7 +89,7 @@ fn check_scaling(scaling: &Value) -> Result<(), Answer> {
     Ok(())
 }
 
-/// A pool, or all.
+/// Gets one pool, or lists all pools.
 pub(super) fn show(cluster: &Value, rest: &[&str]) -> Outcome {
     match rest {
         [] => Ok(Answer::json(&json!({"nodePools": cluster["nodePools"]}))),
@@ -107,7 +107,7 @@ fn find<'a>(cluster: &'a Value, name: &str) -> Result<&'a Value, Answer> {
     named(&cluster["nodePools"], name).ok_or_else(none)
 }
 
-/// What a request to a pool begins. A new one is there at once.
+/// Returns the operation that a pool request starts. A new pool is added to the cluster immediately.
 pub(super) fn change(
     asked: Asked<'_>,
     cluster: &mut Value,
@@ -167,7 +167,7 @@ pub(super) fn change(
             )
         }
         (&Method::POST, "setManagement") => {
-            // What is left out is false.
+            // Omitted settings become false.
             (
                 "SET_NODE_POOL_MANAGEMENT",
                 vec![("/management".to_owned(), body["management"].clone())],
@@ -191,7 +191,7 @@ fn update(body: &Value, master: &str) -> Result<Vec<(String, Value)>, Answer> {
                     check_version(&version, master)?;
                     version.into()
                 }
-                // A list or map in a member of the same name.
+                // These fields wrap their list or map in a field of the same name.
                 "labels" | "tags" | "taints" => value[*from].clone(),
                 _ => value.clone(),
             };

@@ -1,16 +1,16 @@
-//! DaemonSet: one pod on every node that its selector admits.
+//! DaemonSet controller: runs one pod on every node that matches the node selector.
 
 use serde_json::{Map, Value};
 
 use super::{Action, Pod, Workload, counts, int, name, pod_from, status_of, template_hash, text};
 
-/// What a DaemonSet looks at in a node: its name and labels.
+/// The node fields that the DaemonSet controller needs.
 pub struct Place<'a> {
     pub name: &'a str,
     pub labels: &'a Value,
 }
 
-/// `pods`: those that the set controls.
+/// Plans the next actions for a DaemonSet. `pods` are the pods that it controls.
 pub fn plan(
     set: &Value,
     pods: &[&Pod],
@@ -45,7 +45,7 @@ pub fn plan(
                 &format!("{}-{}", name(set), fresh()),
                 &[("controller-revision-hash", &revision)],
             );
-            // The real controller asks the scheduler through node affinity; the place is the same.
+            // The real controller sets a node affinity for the scheduler instead. The resulting node is the same.
             object["spec"]["nodeName"] = node.name.into();
             actions.push(Action::Create {
                 kind: Workload::Pod,

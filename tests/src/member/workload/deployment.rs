@@ -1,4 +1,4 @@
-//! Deployment: one ReplicaSet per template, replaced by rolling.
+//! Deployment controller: keeps one ReplicaSet per pod template, and rolls out new templates.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use super::{
 const HASH: &str = "pod-template-hash";
 const REVISION: &str = "deployment.kubernetes.io/revision";
 
-/// `sets`: the ReplicaSets that the deployment controls.
+/// Plans the next actions for a Deployment. `sets` are the ReplicaSets that it controls.
 pub fn plan(deployment: &Value, sets: &[Arc<Value>], now: Timestamp) -> Vec<Action> {
     if deployment.pointer("/metadata/deletionTimestamp").is_some() {
         return Vec::new();
@@ -62,7 +62,7 @@ fn namespace(deployment: &Value) -> String {
         .into()
 }
 
-/// A set's template as the deployment wrote it.
+/// Returns a ReplicaSet's pod template without the `pod-template-hash` label.
 fn template_of(set: &Value) -> Value {
     let mut template = set["spec"]["template"].clone();
     if let Some(labels) = template
@@ -81,7 +81,7 @@ fn status_int(set: &Value, field: &str) -> i64 {
         .unwrap_or(0)
 }
 
-/// `maxSurge` and `maxUnavailable` in pods.
+/// Resolves `maxSurge` or `maxUnavailable` to a number of pods. `up` rounds a percentage up.
 fn bound(deployment: &Value, field: &str, wanted: i64, up: bool) -> i64 {
     let Some(value) = deployment.pointer(&format!("/spec/strategy/rollingUpdate/{field}")) else {
         return i64::from(up);
@@ -102,7 +102,7 @@ fn bound(deployment: &Value, field: &str, wanted: i64, up: bool) -> i64 {
     }
 }
 
-/// The set of a new template.
+/// Returns the action that creates the ReplicaSet for a new pod template.
 fn first(deployment: &Value, sets: &[Arc<Value>], wanted: i64) -> Action {
     let recreate = text(deployment, "/spec/strategy/type") == Some("Recreate");
     let running = sets
@@ -159,7 +159,7 @@ fn scale(set: &Value, replicas: i64) -> Option<Action> {
     })
 }
 
-/// One step of replacing old sets by the current one, within maxSurge and maxUnavailable.
+/// Plans one rollout step from the old ReplicaSets to the current one, within maxSurge and maxUnavailable.
 fn roll(deployment: &Value, current: &Arc<Value>, old: &[&Arc<Value>], wanted: i64) -> Vec<Action> {
     let size = |set: &Value| int(set, "/spec/replicas").unwrap_or(0);
     let others = old.iter().map(|set| size(set)).sum::<i64>();
@@ -181,13 +181,13 @@ fn roll(deployment: &Value, current: &Arc<Value>, old: &[&Arc<Value>], wanted: i
     } else if size(current) > wanted {
         actions.extend(scale(current, wanted));
     }
-    // A status may be older than the spec: no more is available than is asked for.
+    // The status may lag behind the spec, so cap the available replicas at the desired number.
     let available = |set: &Value| status_int(set, "availableReplicas").min(size(set));
     let least = wanted - unavailable;
     let mut room = others + size(current) - least - (size(current) - available(current));
     let mut spare = old.iter().map(|set| available(set)).sum::<i64>() + available(current) - least;
     for set in old {
-        // Replicas that are not available hold nothing up.
+        // Unavailable replicas can be removed without reducing availability.
         let idle = (size(set) - available(set)).clamp(0, room.max(0));
         room -= idle;
         let cut = available(set).clamp(0, spare.min(room).max(0));

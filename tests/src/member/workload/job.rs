@@ -1,4 +1,4 @@
-//! Job: pods that run once.
+//! Job controller: runs pods to completion.
 
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
@@ -7,7 +7,7 @@ use super::{
     Action, Phase, Pod, Workload, counts, int, name, pod_from, second, status_of, surplus, text,
 };
 
-/// `pods`: those that the job controls.
+/// Plans the next actions for a Job. `pods` are the pods that it controls.
 pub fn plan(
     job: &Value,
     pods: &[&Pod],

@@ -1,5 +1,5 @@
-//! What the workload controllers, the scheduler and the kubelets of a cluster do, as pure functions: the object and
-//! its children in, the next actions out. Shapes of statuses and conditions follow the real controllers.
+//! The workload controllers, scheduler and kubelet of a simulated member, as pure functions from an object and its children
+//! to the next actions. Statuses and conditions have the same form as those of the real controllers.
 
 pub mod daemonset;
 pub mod deployment;
@@ -26,7 +26,7 @@ pub enum Workload {
 }
 
 impl Workload {
-    /// Nodes come before the pods that are counted on them, and owners before what they own.
+    /// All kinds in load order: nodes before the pods that are counted on them, and owners before their dependents.
     pub const ALL: [Self; 7] = [
         Self::Node,
         Self::Deployment,
@@ -37,7 +37,7 @@ impl Workload {
         Self::Pod,
     ];
 
-    /// Group, version, plural.
+    /// Returns the group, version and plural.
     pub fn path(self) -> (&'static str, &'static str, &'static str) {
         match self {
             Self::Deployment => ("apps", "v1", "deployments"),
@@ -51,7 +51,7 @@ impl Workload {
     }
 }
 
-/// One step towards what the specs ask for.
+/// One write that moves the cluster towards its desired state.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
     Create {
@@ -65,13 +65,13 @@ pub enum Action {
         name: String,
         patch: Value,
     },
-    /// A pod gets its node.
+    /// Binds a pod to a node.
     Bind {
         namespace: String,
         name: String,
         node: String,
     },
-    /// The whole status, put in place of what stands there.
+    /// Replaces the whole status.
     Status {
         kind: Workload,
         namespace: String,
@@ -85,7 +85,7 @@ pub enum Action {
     },
 }
 
-/// What the controllers keep of a pod: a member of 150,000 pods is held in memory.
+/// The pod fields that the controllers cache. It is compact, because a member may have 150,000 pods.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pod {
     pub namespace: String,
@@ -159,7 +159,7 @@ pub fn uid(object: &Value) -> &str {
     text(object, "/metadata/uid").unwrap_or_default()
 }
 
-/// The uid of the controlling owner.
+/// Returns the UID of the controlling owner.
 pub fn controller(object: &Value) -> Option<&str> {
     object
         .pointer("/metadata/ownerReferences")?
@@ -178,7 +178,7 @@ fn condition<'a>(object: &'a Value, type_: &str) -> Option<&'a str> {
         .and_then(|condition| text(condition, "/status"))
 }
 
-/// `owner` as an entry of ownerReferences.
+/// Builds the ownerReferences entry that points to `owner`.
 fn owner_reference(owner: &Value) -> Value {
     json!({
         "apiVersion": owner["apiVersion"], "kind": owner["kind"], "name": owner["metadata"]["name"],
@@ -186,7 +186,7 @@ fn owner_reference(owner: &Value) -> Value {
     })
 }
 
-/// A pod from a template, controlled by `owner`.
+/// Builds a pod from the template of `owner`, which controls it.
 fn pod_from(owner: &Value, name: &str, labels: &[(&str, &str)]) -> Value {
     let template = &owner["spec"]["template"];
     let mut metadata = Map::new();
@@ -207,7 +207,7 @@ fn pod_from(owner: &Value, name: &str, labels: &[(&str, &str)]) -> Value {
     json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": template["spec"]})
 }
 
-/// A condition, whose transition time moves only when its status does.
+/// Builds a condition whose transition time changes only when its status does.
 fn transition(
     object: &Value,
     type_: &str,
@@ -235,12 +235,12 @@ fn transition(
     })
 }
 
-/// A time as Kubernetes writes it: UTC, whole seconds.
+/// Formats a time as Kubernetes does: UTC, in whole seconds.
 pub fn second(now: Timestamp) -> String {
     now.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 
-/// Leaves out numbers that are zero, as Go's `omitempty` does.
+/// Inserts the counts into `status` and omits zeros, as Go's `omitempty` does.
 fn counts(status: &mut Map<String, Value>, counts: &[(&str, i64)]) {
     for (field, count) in counts {
         if *count != 0 {
@@ -249,7 +249,7 @@ fn counts(status: &mut Map<String, Value>, counts: &[(&str, i64)]) {
     }
 }
 
-/// The status action, when the status is not already so.
+/// Returns the action that writes `status`, or `None` if the object already has it.
 fn status_of(kind: Workload, object: &Value, status: Map<String, Value>) -> Option<Action> {
     let status = Value::Object(status);
     (object.get("status") != Some(&status)).then(|| Action::Status {
@@ -262,7 +262,7 @@ fn status_of(kind: Workload, object: &Value, status: Map<String, Value>) -> Opti
     })
 }
 
-/// A short name for a template: equal templates have equal ones.
+/// Hashes a pod template to a short name. Equal templates have equal names.
 fn template_hash(template: &Value) -> String {
     fn feed(value: &Value, hash: &mut u64) {
         let mut bytes = |bytes: &[u8]| {
@@ -289,7 +289,7 @@ fn template_hash(template: &Value) -> String {
             scalar => bytes(scalar.to_string().as_bytes()),
         }
     }
-    // Letters and digits that form no words, as Kubernetes' names are made of.
+    // Kubernetes uses this alphabet for generated names, so that they form no words.
     const ALPHABET: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
     let mut hash = 0xcbf2_9ce4_8422_2325;
     feed(template, &mut hash);
@@ -303,7 +303,7 @@ fn template_hash(template: &Value) -> String {
     name
 }
 
-/// Deletes surplus pods: those that do less first.
+/// Returns the actions that delete `count` surplus pods: unscheduled ones first, then unready ones.
 fn surplus(pods: &[&Pod], count: usize) -> Vec<Action> {
     let mut order = pods.to_vec();
     order.sort_by(|a, b| {

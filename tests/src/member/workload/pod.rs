@@ -1,4 +1,4 @@
-//! Scheduler and kubelet: a pod is bound to a node, then runs.
+//! Simulated scheduler and kubelet: node selector matching, and the status of a bound pod.
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -8,10 +8,10 @@ use super::{second, text};
 /// A pod with this tag on an image never becomes ready, as with an image that cannot be pulled.
 pub const BROKEN_TAG: &str = ":broken";
 
-/// What becomes of a bound pod: its status. `address` is the address of the node.
+/// Returns the status that the kubelet reports for a bound pod. `address` is the node's IP address.
 pub fn run(pod: &Value, address: &str, now: Timestamp) -> Value {
     let now = second(now);
-    // The pods of Jobs run once.
+    // The pods of Jobs complete immediately.
     let owners = pod
         .pointer("/metadata/ownerReferences")
         .and_then(Value::as_array);
@@ -68,7 +68,7 @@ pub fn run(pod: &Value, address: &str, now: Timestamp) -> Value {
     })
 }
 
-/// An address in the pods' network, the same for the same name.
+/// Derives a stable pod IP address from the pod's name.
 fn pod_address(name: &str) -> String {
     let hash = name.bytes().fold(0x811c_9dc5_u32, |hash, byte| {
         (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
@@ -77,7 +77,7 @@ fn pod_address(name: &str) -> String {
     format!("10.{}.{c}.{d}", 128 + b % 64)
 }
 
-/// Whether a pod may run on a node with these labels.
+/// Returns whether the pod's node selector matches these node labels.
 pub fn admits(pod: &Value, labels: &Value) -> bool {
     pod.pointer("/spec/nodeSelector")
         .and_then(Value::as_object)

@@ -1,10 +1,10 @@
-//! ReplicaSet: so many pods of one template.
+//! ReplicaSet controller: keeps the desired number of pods of one template.
 
 use serde_json::{Map, Value};
 
 use super::{Action, Pod, Workload, counts, int, name, pod_from, status_of, surplus};
 
-/// `pods`: those that the set controls. `fresh` makes the random ends of pod names.
+/// Plans the next actions for a ReplicaSet. `pods` are the pods that it controls, and `random_suffix` completes pod names.
 pub fn plan(set: &Value, pods: &[&Pod], fresh: &mut dyn FnMut() -> String) -> Vec<Action> {
     if set.pointer("/metadata/deletionTimestamp").is_some() {
         return Vec::new();

@@ -1,10 +1,10 @@
-//! StatefulSet: numbered pods, made and replaced in order.
+//! StatefulSet controller: creates and replaces numbered pods in order.
 
 use serde_json::{Map, Value, json};
 
 use super::{Action, Pod, Workload, counts, int, name, pod_from, status_of, template_hash, text};
 
-/// `pods`: those that the set controls.
+/// Plans the next actions for a StatefulSet. `pods` are the pods that it controls.
 pub fn plan(set: &Value, pods: &[&Pod]) -> Vec<Action> {
     if set.pointer("/metadata/deletionTimestamp").is_some() {
         return Vec::new();

@@ -1,4 +1,4 @@
-//! The controllers run against a toy cluster until nothing is left to do.
+//! Runs the controllers against an in-memory cluster until they converge.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -16,7 +16,7 @@ use super::{
 struct Toy {
     objects: BTreeMap<(Workload, String), Value>,
     count: u64,
-    /// The smallest number of ready pods seen after the first time there were any.
+    /// The smallest number of ready pods since the test set this to `Some`.
     fewest_ready: Option<usize>,
     most_pods: usize,
 }
@@ -104,7 +104,7 @@ impl Toy {
         actions
     }
 
-    /// Runs until nothing is left to do.
+    /// Applies the planned actions until there are none.
     fn settle(&mut self) {
         for _ in 0..200 {
             let actions = self.plan();
@@ -132,7 +132,7 @@ impl Toy {
             self.most_pods = self.most_pods.max(self.pods().len());
             self.fewest_ready = self.fewest_ready.map(|fewest| fewest.min(ready));
         }
-        panic!("it does not settle: {:?}", self.plan());
+        panic!("the controllers did not converge: {:?}", self.plan());
     }
 }
 
@@ -205,7 +205,7 @@ fn an_image_that_cannot_run_leaves_a_deployment_unavailable() {
 }
 
 proptest! {
-    /// A rollout ends with the new template alone, and stays within maxSurge and maxUnavailable on the way.
+    /// A rollout ends with only the new template, and stays within maxSurge and maxUnavailable throughout.
     #[test]
     fn a_rollout_keeps_its_bounds(replicas in 1_i64..12, surge in 0_i64..4, unavailable in 0_i64..4, after in 0_i64..12) {
         let mut toy = Toy::default();
@@ -216,7 +216,7 @@ proptest! {
         toy.most_pods = 0;
         toy.spec(Workload::Deployment, "w", &image("i:2"));
         toy.settle();
-        // With neither, the real controller lets one be unavailable.
+        // If both limits are zero, the real controller allows one unavailable pod.
         let least = replicas - if surge == 0 { unavailable.max(1) } else { unavailable };
         prop_assert!(toy.fewest_ready.unwrap() >= usize::try_from(least.max(0)).unwrap());
         prop_assert!(toy.most_pods <= usize::try_from(replicas + surge).unwrap());

@@ -1,4 +1,4 @@
-//! Server-side applies: the Deployment of the bench that times the handler alone, one for each client.
+//! Server-side apply load. Each client applies its own Deployment, the same one that the handler microbenchmark uses.
 
 use evenkeel_tests::{
     harness::ControlPlane,
@@ -12,7 +12,7 @@ const DEPLOYMENT: &str = include_str!("../../../../../control-plane/benches/depl
 
 pub async fn run(control_plane: &mut ControlPlane, flags: crowd::Flags) -> Result<Missed, Failed> {
     let compact = serde_json::from_str::<serde_json::Value>(DEPLOYMENT)?.to_string();
-    for (what, images) in [("nothing new", 1), ("another image", 2)] {
+    for (what, images) in [("no change", 1), ("changed image", 2)] {
         let deployment = compact.clone();
         let apply = move |client, number| {
             let body = deployment

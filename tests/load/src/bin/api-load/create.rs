@@ -1,4 +1,4 @@
-//! Durable writes: how many a second, how late, and how many share an fsync.
+//! Durable write load: measures throughput, latency and the number of writes per fsync.
 
 use evenkeel_tests::{
     fleet::metrics,
@@ -21,7 +21,7 @@ pub struct Flags {
     size: usize,
 }
 
-/// The create of a ConfigMap with so many bytes of data.
+/// Builds a request that creates a ConfigMap with `size` bytes of data.
 pub fn request(name: &str, size: usize) -> Request {
     let map = json!({"metadata": {"name": name}, "data": {"x": "x".repeat(size)}});
     Request {
@@ -40,10 +40,10 @@ pub async fn run(control_plane: &mut ControlPlane, flags: &Flags) -> Result<Miss
     let fsyncs = control_plane.metric(metrics::FSYNCS).await - before;
     let per_fsync = outcome.latencies.count as f64 / fsyncs.max(1.0);
     println!("creates by {clients} clients: {outcome}");
-    println!("  {fsyncs:.0} fsyncs, {per_fsync:.1} creates for each");
-    // Group commit shows where several writers wait at once.
+    println!("  {fsyncs:.0} fsyncs, {per_fsync:.1} creates per fsync");
+    // With several concurrent writers, group commit must put more than two creates into one fsync.
     let is_alone = clients.get() >= 8 && per_fsync <= 2.0;
-    Ok(Missed::from_iter(
-        is_alone.then(|| "creates do not share their fsyncs".into()),
-    ))
+    Ok(Missed::from_iter(is_alone.then(|| {
+        "group commit is ineffective: at most 2 creates per fsync".into()
+    })))
 }

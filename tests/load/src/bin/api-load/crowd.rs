@@ -1,4 +1,4 @@
-//! Clients that each send their next request when the last one is answered.
+//! Closed-loop load clients: each sends its next request when it has received the previous response.
 
 use std::{fmt, num::NonZeroUsize, sync::Arc, time::Duration};
 
@@ -16,16 +16,16 @@ use http::Method;
 use http_body_util::BodyExt as _;
 use tokio::{task::JoinSet, time::Instant};
 
-/// For a whole answer.
+/// Timeout of one request, including the response body.
 const PATIENCE: Duration = Duration::from_mins(1);
 
 #[derive(Clone, Copy, clap::Args)]
 #[group(skip)]
 pub struct Flags {
-    /// Clients at a time, each with a connection of its own.
+    /// Number of concurrent clients, each with its own connection.
     #[arg(long, default_value = "64")]
     pub clients: NonZeroUsize,
-    /// How long.
+    /// Duration of the measurement.
     #[arg(long, default_value = "20s", value_parser = humantime::parse_duration)]
     pub duration: Duration,
 }
@@ -47,7 +47,7 @@ impl Request {
         }
     }
 
-    /// How many bytes its answer has. They are not kept: putting a list together would cost more than serving it.
+    /// Sends the request and returns the body's size. The body is discarded, because buffering a list costs more than serving it.
     async fn send(self, connection: &mut Connection) -> Result<usize, Failed> {
         let path = &self.path;
         let response = connection
@@ -65,19 +65,19 @@ impl Request {
     }
 }
 
-/// What came of a run.
+/// Latencies, throughput and control plane resource usage of one run.
 pub struct Outcome {
     pub latencies: Summary,
     seconds: f64,
-    /// Of all answers.
+    /// Total size of all response bodies.
     bytes: usize,
     cost: Cost,
 }
 
-/// Sends what `next` makes of the number of a client and of how many that has sent, until the time is over or it makes nothing.
+/// Sends the requests that `next(client index, requests sent so far)` builds, until the duration ends or `next` returns `None`.
 ///
 /// # Errors
-/// The first request that fails.
+/// Returns the error of the first request that fails.
 pub async fn run(
     control_plane: &mut ControlPlane,
     flags: Flags,
@@ -123,6 +123,10 @@ impl fmt::Display for Outcome {
         let megabytes = self.bytes as f64 / 1e6 / self.seconds;
         writeln!(f, "{rate:.0}/s, {megabytes:.0} MB/s; {}", self.latencies)?;
         let each = self.cost.cores * 1e6 / rate;
-        write!(f, "  control plane: {}, {each:.0} µs for each", self.cost)
+        write!(
+            f,
+            "  control plane: {}, {each:.0} µs per request",
+            self.cost
+        )
     }
 }

@@ -1,4 +1,4 @@
-//! What the API server does in a second, over TLS and with its store on disk.
+//! API server throughput and latency benchmark, over TLS and with the store on disk.
 
 mod apply;
 mod create;
@@ -18,8 +18,8 @@ use evenkeel_tests::{
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Puts one kind of request on a control plane that it starts itself, and reports rates, latencies and cost. Clients and
-/// control plane share this machine. Exits with 1 when a request fails or a bar is missed.
+/// Starts a control plane, loads it with one type of request, and reports rates, latencies and resource usage. The clients
+/// and the control plane share this machine. Exits with 1 if a request fails or a target is missed.
 #[derive(Parser)]
 #[command(version, about)]
 struct Flags {
@@ -29,13 +29,13 @@ struct Flags {
 
 #[derive(Subcommand)]
 enum What {
-    /// Durable creates of ConfigMaps, and how many share an fsync.
+    /// Measure durable ConfigMap creates, and the number of creates per fsync.
     Create(create::Flags),
-    /// Gets of single ConfigMaps among many, then lists of all of them.
+    /// Measure gets of single ConfigMaps among many, then lists of all of them.
     Read(read::Flags),
-    /// Server-side applies of a Deployment: with nothing new, then each with another image.
+    /// Measure server-side applies of a Deployment: first without a change, then with a changed image each time.
     Apply(crowd::Flags),
-    /// How late many watchers of one kind hear of many writes, and what a watcher costs.
+    /// Measure watch event latency with many watchers and writes of one kind, and the memory per watcher.
     Watch(watch::Flags),
 }
 

@@ -1,4 +1,4 @@
-//! Gets and lists, which are answered from memory.
+//! Get and list load. The API server serves both from memory.
 
 use std::{num::NonZeroUsize, time::Duration};
 
@@ -16,13 +16,13 @@ use crate::{
 pub struct Flags {
     #[command(flatten)]
     crowd: crowd::Flags,
-    /// Clients that list at a time.
+    /// Number of concurrent clients that list.
     #[arg(long, default_value = "2")]
     listers: NonZeroUsize,
-    /// How many objects there are.
+    /// Number of objects to create before measuring.
     #[arg(long, default_value = "10000")]
     objects: NonZeroUsize,
-    /// Bytes of data in each.
+    /// Bytes of data in each object.
     #[arg(long, default_value_t = 1000)]
     size: usize,
 }
@@ -52,6 +52,6 @@ pub async fn run(control_plane: &mut ControlPlane, flags: &Flags) -> Result<Miss
     };
     let list = |_, _| Some(Request::get(MAPS.into()));
     let lists = crowd::run(control_plane, listers, list).await?;
-    println!("lists of all by {} clients: {lists}", flags.listers);
+    println!("full lists by {} clients: {lists}", flags.listers);
     Ok(Missed::new())
 }

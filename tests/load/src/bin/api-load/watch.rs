@@ -1,4 +1,4 @@
-//! Delivery of events: how late many watchers of one kind hear of many writes, and what a watcher costs.
+//! Watch load: measures event latency with many watchers and writes of one kind, and the memory per watcher.
 
 use std::{
     iter::once,
@@ -23,48 +23,48 @@ use tokio::{task::JoinSet, time::Instant};
 
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Watchers.
+    /// Number of watchers.
     #[arg(long, default_value_t = 1000)]
     watchers: usize,
-    /// Watches on one connection.
+    /// Number of watches per connection.
     #[arg(long, default_value_t = 100)]
     per_connection: usize,
-    /// Namespaces among which watchers and writes are divided. With one, every watcher hears of every write.
+    /// Number of namespaces that watchers and writes are spread over. With 1, every watcher receives every write.
     #[arg(long, default_value_t = 1000)]
     namespaces: usize,
-    /// Writes a second.
+    /// Writes per second.
     #[arg(long, default_value_t = 1000)]
     rate: u32,
-    /// Writers at a time.
+    /// Number of concurrent writers.
     #[arg(long, default_value_t = 64)]
     writers: u32,
-    /// How long.
+    /// Duration of the measurement.
     #[arg(long, default_value = "20s", value_parser = humantime::parse_duration)]
     duration: Duration,
     /// Bytes of data in each object.
     #[arg(long, default_value_t = 512)]
     size: usize,
-    /// The bar for the 99th percentile of deliveries, from the sending of a write to the event at a watcher.
+    /// Target for the p99 latency from sending a write to receiving its event at a watcher.
     #[arg(long, default_value = "50ms", value_parser = humantime::parse_duration)]
     bar: Duration,
 }
 
 impl Flags {
-    /// In each namespace.
+    /// Returns the number of objects in each namespace.
     fn objects(&self) -> usize {
         (self.writers as usize).div_ceil(self.namespaces)
     }
 }
 
-/// The latencies that are told apart: steps of 100 µs up to ten seconds, and everything above.
+/// Histogram buckets are 100 µs wide, up to ten seconds. One more bucket counts all longer latencies.
 const STEP: Duration = Duration::from_micros(100);
 const STEPS: usize = 100_000;
-/// In front of the microsecond at which a write was sent.
+/// The JSON that precedes a write's send time, in microseconds.
 const SENT: &[u8] = br#""sent":""#;
-/// For what is set up before the time that counts, and what comes behind it.
+/// Timeout for opening the watches before the measurement, and for receiving the last events after it.
 const PATIENCE: Duration = Duration::from_mins(2);
 
-/// What all watchers heard.
+/// Latency histogram of the events that all watchers received.
 struct Heard {
     origin: Instant,
     sent: Finder<'static>,
@@ -82,7 +82,7 @@ impl Heard {
         }
     }
 
-    /// Notes the events of a piece of a watch. `rest`: what of an earlier piece is not looked at yet.
+    /// Records the events in one chunk of a watch stream. `rest` holds the incomplete last line of the previous chunk.
     fn note(&self, rest: &mut Vec<u8>, piece: &[u8]) {
         let (Some(first), Some(last)) = (memchr(b'\n', piece), memrchr(b'\n', piece)) else {
             rest.extend_from_slice(piece);
@@ -159,7 +159,7 @@ pub async fn run(control_plane: &mut ControlPlane, flags: &Flags) -> Result<Miss
     let cost = gauge.read();
     let expected = expected(flags, written);
     eventually(
-        "every watcher has heard of every write",
+        "every watcher has received every event",
         PATIENCE,
         async || {
             let count = heard.count.load(Ordering::Relaxed);
@@ -171,7 +171,7 @@ pub async fn run(control_plane: &mut ControlPlane, flags: &Flags) -> Result<Miss
     .await;
     let late = heard.percentile(0.99);
     println!(
-        "{} watchers in {} namespaces, {:.0} writes/s for {seconds:.0} s: {:.0} events/s, delivered within {:?} (half of them), {late:?} (99%)",
+        "{} watchers in {} namespaces, {:.0} writes/s for {seconds:.0} s: {:.0} events/s, latency p50 {:?}, p99 {late:?}",
         flags.watchers,
         flags.namespaces,
         written as f64 / seconds,
@@ -179,21 +179,21 @@ pub async fn run(control_plane: &mut ControlPlane, flags: &Flags) -> Result<Miss
         heard.percentile(0.5),
     );
     println!(
-        "  control plane: {:.1} kB for each idle watcher, {:.0} MB resident, {:.2} cores",
+        "  control plane: {:.1} kB per idle watcher, {:.0} MB resident, {:.2} cores",
         held as f64 / 1024.0 / open,
         cost.resident_megabytes,
         cost.cores
     );
     let [late, bar] = [late, flags.bar].map(|time| time.as_secs_f64() * 1e3);
     let mut missed = Missed::new();
-    hold(&mut missed, "p99 of deliveries", late, bar);
+    hold(&mut missed, "p99 event latency", late, bar);
     if (written as f64) < 0.99 * f64::from(flags.rate) * flags.duration.as_secs_f64() {
-        missed.push(format!("fewer than {} writes/s were made", flags.rate));
+        missed.push(format!("the write rate was below {}/s", flags.rate));
     }
     Ok(missed)
 }
 
-/// Makes namespaces, and objects in each: all in all one for each writer at least, so that they are not in each other's way.
+/// Creates the namespaces and their objects: at least one object per writer in total, so that writers do not contend.
 async fn prepare(control_plane: &ControlPlane, flags: &Flags) -> Result<(), Failed> {
     let mut connection = control_plane.admin_endpoint().connect().await?;
     for namespace in 0..flags.namespaces {
@@ -213,7 +213,7 @@ async fn prepare(control_plane: &ControlPlane, flags: &Flags) -> Result<(), Fail
     Ok(())
 }
 
-/// Opens a watch; what comes back reads it to its end.
+/// Opens a watch, and returns a future that reads it to its end.
 async fn watch(
     connection: &mut Connection,
     path: &str,
@@ -236,7 +236,7 @@ async fn watch(
     })
 }
 
-/// Writes at the wanted rate; how many writes there were.
+/// Writes at the configured rate, and returns the number of writes.
 async fn write(control_plane: &ControlPlane, flags: &Flags, heard: &Heard) -> Result<u64, Failed> {
     let end = Instant::now() + flags.duration;
     let pause = Duration::from_secs(1) * flags.writers / flags.rate;
@@ -269,7 +269,7 @@ async fn write(control_plane: &ControlPlane, flags: &Flags, heard: &Heard) -> Re
     Ok(next.load(Ordering::Relaxed))
 }
 
-/// How many events there are of so many writes, which go to the namespaces in turn, as the watchers do.
+/// Returns the number of events that `written` writes cause. Writes and watchers are both assigned to namespaces round-robin.
 fn expected(flags: &Flags, written: u64) -> u64 {
     (0..flags.namespaces)
         .map(|namespace| {

@@ -1,7 +1,7 @@
-//! The agents, in as many processes as their files need: each is a file, and a process may have so many.
+//! Load generator: runs the simulated agents in as many processes as the open file limit requires. Each agent needs a socket.
 //!
-//! A part is this program again. It reads a [`Plan`] and then [`Stage`]s from its standard input, a line each, and writes what
-//! its agents saw at the end.
+//! A worker process is this program with the `part` subcommand. It reads a [`Plan`] and then [`Stage`]s from its standard
+//! input, one per line, and prints the statistics of its agents when it exits.
 
 use std::{
     io::{BufRead as _, Write as _},
@@ -20,29 +20,29 @@ use evenkeel_tests::fleet::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{sync::watch, task::JoinSet, time::Instant};
 
-/// Files that each process needs beside one per agent.
+/// File descriptors that a process needs in addition to one per agent.
 const OTHER_FILES: usize = 500;
 
-/// So many agents are files of one process.
+/// Returns the number of agents that fit into the open file limit of one process.
 pub fn most_agents() -> usize {
     file_limit().map_or(usize::MAX, |limit| limit.saturating_sub(OTHER_FILES))
 }
 
-/// What agents do.
+/// Configuration of the simulated agents.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Plan {
     pub servers: Vec<SocketAddr>,
-    /// Of one of the servers.
+    /// The data directory of one of the servers.
     pub data_dir: PathBuf,
     pub agents: usize,
     pub profile: Profile,
-    /// Between two renewals of one agent.
+    /// Interval between the lease renewals of one agent.
     pub interval: Duration,
     /// Time over which the agents start.
     pub ramp: Duration,
 }
 
-/// Running parts.
+/// The running worker processes.
 pub struct Generator(Vec<Part>);
 
 struct Part {
@@ -54,7 +54,7 @@ struct Part {
 fn tell(input: &mut ChildStdin, what: &impl Serialize) {
     let line = serde_json::to_string(what).unwrap_or_default() + "\n";
     let told = input.write_all(line.as_bytes());
-    told.unwrap_or_else(|error| panic!("a part of the generator is gone: {error}"));
+    told.unwrap_or_else(|error| panic!("failed to write to a load generator worker: {error}"));
 }
 
 impl Generator {
@@ -67,8 +67,8 @@ impl Generator {
                 .stdin(Stdio::piped())
                 .stdout(Stdio::piped())
                 .spawn()
-                .unwrap_or_else(|error| panic!("cannot start a part of the generator: {error}"));
-            let mut input = process.stdin.take().expect("its standard input");
+                .unwrap_or_else(|error| panic!("failed to start a load generator worker: {error}"));
+            let mut input = process.stdin.take().expect("standard input is piped");
             tell(&mut input, plan);
             Part {
                 gauge: Gauge::start(process.id()),
@@ -79,7 +79,7 @@ impl Generator {
         Self((0..parts).map(start).collect())
     }
 
-    /// The next stage, for all.
+    /// Switches all workers to `stage`.
     pub fn turn(&mut self, stage: Stage) {
         for part in &mut self.0 {
             tell(&mut part.input, &stage);
@@ -87,12 +87,12 @@ impl Generator {
         }
     }
 
-    /// What they cost since the stage began.
+    /// Returns the workers' resource usage since the stage began.
     pub fn cost(&self) -> Cost {
         self.0.iter().map(|part| part.gauge.read()).sum()
     }
 
-    /// Ends them, and adds up what they saw.
+    /// Stops the workers, and returns their combined statistics.
     pub fn end(mut self) -> Seen {
         self.turn(Stage::Over);
         let mut all = Seen::default();
@@ -101,29 +101,29 @@ impl Generator {
             let seen = output.map(|output| serde_json::from_slice(&output.stdout));
             match seen {
                 Ok(Ok(seen)) => all.extend(seen),
-                failed => panic!("a part of the generator failed: {:?}", failed.err()),
+                failed => panic!("a load generator worker failed: {:?}", failed.err()),
             }
         }
         all
     }
 }
 
-/// The next line of the standard input; `None` at its end.
+/// Parses the next line of standard input. Returns `None` at the end of input.
 fn read<T: DeserializeOwned>() -> Option<T> {
     let mut line = String::new();
     std::io::stdin().lock().read_line(&mut line).ok()?;
     serde_json::from_str(&line).ok()
 }
 
-/// One process of it: every agent whose number leaves this rest.
+/// Runs one worker process, with the agents whose index modulo `parts` is `part`.
 pub async fn part(part: usize, parts: usize) {
-    let plan: Plan = read().expect("a plan");
+    let plan: Plan = read().expect("the first line of input is a plan");
     let (stage, seen_stage) = watch::channel(Stage::Ramp);
     std::thread::spawn(move || {
         while let Some(next) = read() {
             stage.send_replace(next);
         }
-        // Whoever started it is gone, or all was said.
+        // Standard input is closed: the parent has exited or has sent its last stage.
         stage.send_replace(Stage::Over);
     });
     let fleet = Arc::new(Fleet {
@@ -138,7 +138,7 @@ pub async fn part(part: usize, parts: usize) {
         let name = format!("load-{index:05}");
         let way = entrance.way(&name, plan.interval);
         let at = start + plan.ramp.mul_f64(index as f64 / plan.agents as f64);
-        // Phases are spread whatever the ramp was: a golden-ratio sequence fills the interval evenly.
+        // A golden-ratio sequence spreads the renewals evenly over the interval, independently of the ramp.
         let phase = (index as f64 * 0.618_033_988_749_895).fract();
         let (phase, fleet) = (plan.interval.mul_f64(phase), Arc::clone(&fleet));
         tasks.spawn(async move {

@@ -1,4 +1,4 @@
-//! N agents over mutual TLS against one control plane or three, and what that costs.
+//! Fleet benchmark: N simulated agents over mutual TLS against one or three control plane replicas.
 
 mod generator;
 mod report;
@@ -19,40 +19,40 @@ use self::{
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Puts a fleet of agents on a control plane, which it starts itself, and reports latencies and cost.
+/// Starts a control plane, connects a fleet of simulated agents to it, and reports latencies and resource usage.
 ///
-/// Each agent has a certificate and one HTTP/2 connection of its own, watches its Works and its Cluster, and renews
-/// its lease every interval; a busy one writes 7 kB of status as often. Exits with 1 when a bar is missed.
+/// Each agent has its own certificate and HTTP/2 connection, watches its Works and its Cluster, and renews its lease
+/// every interval. A busy agent also writes 7 kB of status every interval. Exits with 1 if a target is missed.
 #[derive(Parser)]
 #[command(version, about, args_conflicts_with_subcommands = true)]
 struct Flags {
-    /// How many agents.
+    /// Number of agents.
     #[arg(long, default_value_t = 1000)]
     agents: usize,
-    /// What they do.
+    /// The requests that each agent sends.
     #[arg(long, value_enum, default_value_t = Profile::Quiet)]
     profile: Profile,
-    /// Between two renewals of one agent.
+    /// Interval between the lease renewals of one agent.
     #[arg(long, default_value = "10s", value_parser = humantime::parse_duration)]
     interval: Duration,
     /// Time over which the agents start.
     #[arg(long, default_value = "60s", value_parser = humantime::parse_duration)]
     ramp: Duration,
-    /// Time that counts, after the ramp and a grace period of settling.
+    /// Duration of the measurement, which starts two intervals after the ramp.
     #[arg(long, default_value = "2m", value_parser = humantime::parse_duration)]
     duration: Duration,
-    /// Three control planes on three members of etcd, each on a machine of its own, instead of one with its own store. Agents
-    /// spread over them. Needs root, etcd and etcdctl.
+    /// Run three control plane replicas on a three-member etcd, each in its own network namespace, instead of one with the
+    /// embedded store. Agents spread over the replicas. Needs root, etcd and etcdctl.
     #[arg(long)]
     replicas: bool,
-    /// Then kill -9 the control plane, start it again, and see for a minute who is missed. Of several it is the one that leads,
-    /// which stays away for 30 s.
+    /// After the measurement, kill the control plane with SIGKILL, restart it, and check for a minute that no cluster turns
+    /// Unknown. With --replicas, the leader is killed and stays down for 30 s.
     #[arg(long)]
     restart: bool,
-    /// The bar for the 99th percentile of renewals and status writes; by default 100ms quiet and 250ms busy.
+    /// Target for the p99 latency of lease renewals and status writes. Defaults to 100ms (quiet) or 250ms (busy).
     #[arg(long, value_parser = humantime::parse_duration)]
     p99: Option<Duration>,
-    /// Write the report as JSON, too.
+    /// Also write the report to this file as JSON.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
     #[command(subcommand)]
@@ -61,12 +61,12 @@ struct Flags {
 
 #[derive(Subcommand)]
 enum Command {
-    /// A process of the generator.
+    /// Run one worker process of the load generator.
     #[command(hide = true)]
     Part { part: usize, parts: usize },
 }
 
-/// Whoever is to be called Unknown for a restart is by then.
+/// Observation time after the kill. A cluster that turns Unknown because of the restart does so within this time.
 const AFTERWARDS: Duration = Duration::from_mins(1);
 
 #[tokio::main]
@@ -94,12 +94,12 @@ async fn main() -> ExitCode {
     }
 }
 
-/// Of several control planes two have to do for all agents.
+/// Caps the number of agents at the open file limit. With replicas, two of them must be able to serve all agents.
 fn affordable(flags: &Flags) -> usize {
     let most = if flags.replicas { 2 } else { 1 } * most_agents();
     if flags.agents > most {
         eprintln!(
-            "fleet-load: an agent is a file of its control plane, and a process has no more here: {most} agents instead of {}",
+            "fleet-load: the open file limit (ulimit -n) allows only {most} agents instead of {}",
             flags.agents,
         );
     }

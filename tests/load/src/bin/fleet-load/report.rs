@@ -1,4 +1,4 @@
-//! What was measured, held against the bars.
+//! The benchmark's results, and their comparison with the targets.
 
 use std::{fmt, time::Duration};
 
@@ -9,10 +9,10 @@ use evenkeel_tests::fleet::{
 };
 use serde::Serialize;
 
-/// Memory bar of each control plane: so much, and so much per agent.
+/// Memory target of each control plane replica: a base amount plus an amount per agent.
 const BASE_BYTES: f64 = 100e6;
 const AGENT_BYTES: f64 = 60e3;
-/// Whoever loses its control plane is heard by another one within this time.
+/// An agent that loses its replica must renew its lease at another one within this time.
 pub const ELSEWHERE: Duration = Duration::from_secs(30);
 
 #[derive(Default, Serialize)]
@@ -30,16 +30,16 @@ pub struct Report {
     pub control_planes: Vec<Cost>,
     pub etcd: Option<Cost>,
     pub generator: Cost,
-    /// To disk: fsyncs of a control plane's own store, entries of etcd's log.
+    /// Disk writes: fsyncs of the embedded store, or entries of etcd's Raft log.
     pub writes_per_second: f64,
-    /// Until a control plane that was killed was ready again.
+    /// Time until the killed control plane was ready again.
     pub restarted_seconds: Option<f64>,
     reconnects: usize,
-    /// From the loss of that one to the next renewal that was taken.
+    /// Time from an agent's loss of the killed control plane to its next successful lease renewal.
     away: Summary,
-    /// Times that a cluster which was Ready was judged Unknown, the ramp included.
+    /// Number of transitions from Ready to Unknown, including those during the ramp.
     pub judged_unknown: f64,
-    /// At the end, also because their first status was never taken.
+    /// Clusters that are not Ready at the end, including those whose first status write never succeeded.
     pub not_ready: usize,
     pub missed: Vec<String>,
 }
@@ -68,7 +68,7 @@ impl Report {
         }
     }
 
-    /// Notes every bar that is missed.
+    /// Records every missed target in `missed`.
     pub fn judge(&mut self, p99: Option<Duration>) {
         let mut missed = Vec::new();
         let mut bar = |broken: bool, text: String| {
@@ -85,23 +85,26 @@ impl Report {
             self.absent > 0,
             format!("{} agents did not register", self.absent),
         );
-        bar(self.renewals.count == 0, "no renewal was made".into());
+        bar(self.renewals.count == 0, "no lease was renewed".into());
         for (what, taken) in [
             ("renewals", &self.renewals),
             ("status writes", &self.statuses),
         ] {
-            let text = format!("p99 of {what} is {:.1} ms, the bar {p99} ms", taken.p99);
+            let text = format!("p99 of {what} is {:.1} ms, target {p99} ms", taken.p99);
             bar(taken.p99 > p99, text);
         }
         bar(self.errors > 0, format!("{} requests failed", self.errors));
         let elsewhere = ELSEWHERE.as_secs_f64() * 1e3;
         bar(
             self.away.max > elsewhere,
-            format!("an agent was not heard for {:.1} s", self.away.max / 1e3),
+            format!(
+                "an agent did not renew its lease for {:.1} s",
+                self.away.max / 1e3
+            ),
         );
         bar(
             self.judged_unknown > 0.0,
-            format!("{} clusters were judged Unknown", self.judged_unknown),
+            format!("{} clusters turned Unknown", self.judged_unknown),
         );
         bar(
             self.not_ready > 0,
@@ -112,7 +115,7 @@ impl Report {
             let resident = cost.resident_megabytes;
             bar(
                 resident > allowed,
-                format!("{resident:.0} MB resident, the bar {allowed:.0} MB"),
+                format!("{resident:.0} MB resident, target {allowed:.0} MB"),
             );
         }
         self.missed = missed;
@@ -145,8 +148,8 @@ impl fmt::Display for Report {
         }
         let store = match &self.etcd {
             Some(cost) => {
-                writeln!(f, "  members of etcd  {cost}")?;
-                "entries of etcd's log"
+                writeln!(f, "  etcd members     {cost}")?;
+                "etcd log entries"
             }
             None => "fsyncs",
         };
@@ -158,10 +161,10 @@ impl fmt::Display for Report {
         writeln!(f, "  load generator   {}", self.generator)?;
         if let Some(back) = self.restarted_seconds {
             writeln!(f, "  restart          ready again after {back:.1} s")?;
-            writeln!(f, "  heard again      {}", self.away)?;
+            writeln!(f, "  renewal gap      {}", self.away)?;
         }
         writeln!(f, "  reconnects       {}", self.reconnects)?;
-        writeln!(f, "  judged Unknown   {}", self.judged_unknown)?;
+        writeln!(f, "  turned Unknown   {}", self.judged_unknown)?;
         for missed in &self.missed {
             writeln!(f, "  MISSED: {missed}")?;
         }

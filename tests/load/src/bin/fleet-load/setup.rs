@@ -1,4 +1,4 @@
-//! What the fleet is put on: a control plane with its own store, or several on etcd.
+//! The system under test: one control plane with the embedded store, or several replicas on etcd.
 
 use std::time::Duration;
 
@@ -14,19 +14,19 @@ use tokio::time::{Instant, sleep};
 
 use crate::report::ELSEWHERE;
 
-/// Until somebody leads, or is ready.
+/// Timeout for a leader to be elected.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// See the [module](self).
+/// The running control plane replicas and their store.
 pub struct Ground {
-    // Control planes end before their store does.
+    // Field order matters: the replicas must stop before etcd does.
     pub replicas: Vec<ControlPlane>,
     etcd: Option<Etcd>,
-    /// What control planes that were killed had counted of [`silenced`](Self::silenced).
+    /// Ready-to-Unknown transitions that killed replicas had counted; see [`unknown_transitions`](Self::unknown_transitions).
     silenced: f64,
 }
 
-/// Read from the start of a span on.
+/// Counter values at the start of a measurement.
 pub struct Meter {
     since: Instant,
     control_planes: Vec<Gauge>,
@@ -34,12 +34,12 @@ pub struct Meter {
     writes: f64,
 }
 
-/// What a span cost.
+/// Resource usage during a measurement.
 pub struct Spent {
     pub control_planes: Vec<Cost>,
-    /// All of its members.
+    /// The sum over all etcd members.
     pub etcd: Option<Cost>,
-    /// To disk: fsyncs of a control plane's own store, entries of etcd's log.
+    /// Disk writes: fsyncs of the embedded store, or entries of etcd's Raft log.
     pub writes_per_second: f64,
 }
 
@@ -73,7 +73,7 @@ impl Ground {
         }
     }
 
-    /// Begins to measure.
+    /// Starts a measurement.
     pub async fn meter(&mut self) -> Meter {
         let replicas = self.replicas.iter_mut();
         let members = self.etcd.iter_mut().flat_map(|etcd| &mut etcd.members);
@@ -99,20 +99,20 @@ impl Ground {
         }
     }
 
-    /// Kills the one that leads, and starts it again. Returns how long it took to be ready.
+    /// Kills and restarts the leader. Returns the time from its start until it is ready.
     pub async fn restart(&mut self) -> Duration {
-        let leader = eventually("a control plane leads", PATIENCE, async || {
+        let leader = eventually("a leader is elected", PATIENCE, async || {
             for (at, replica) in self.replicas.iter().enumerate() {
                 if replica.metric("evenkeel_leader").await > 0.5 {
                     return Ok(at);
                 }
             }
-            Err("none does")
+            Err("no replica is the leader")
         });
         let leader = leader.await;
         self.silenced += self.replicas[leader].metric(metrics::SILENCED).await;
         if self.replicas.len() > 1 {
-            // It stays away for the time that its agents have to find the others, whose processors its start would take.
+            // Keep the replica down while its agents fail over, because its startup would take CPU from the other replicas.
             self.replicas[leader].kill();
             sleep(ELSEWHERE).await;
         }
@@ -121,7 +121,7 @@ impl Ground {
         begun.elapsed()
     }
 
-    /// How often a cluster that was Ready was judged Unknown. The monitor counts: a busy agent's next status leaves no trace of it.
+    /// Counts Ready-to-Unknown transitions. Uses the metric, because a busy agent's next status write overwrites the condition.
     pub async fn silenced(&self) -> f64 {
         let mut all = self.silenced;
         for replica in &self.replicas {
@@ -130,13 +130,13 @@ impl Ground {
         all
     }
 
-    /// How many clusters are not Ready.
+    /// Counts the clusters that are not Ready.
     pub async fn not_ready(&self) -> usize {
         let endpoint = self.replicas[0].admin_endpoint();
         let mut connection = endpoint
             .connect()
             .await
-            .unwrap_or_else(|error| panic!("list clusters: {error}"));
+            .unwrap_or_else(|error| panic!("failed to list clusters: {error}"));
         let (mut count, mut page) = (0, String::new());
         loop {
             let path = format!("{}?limit=500{page}", objects::CLUSTERS);
@@ -144,7 +144,7 @@ impl Ground {
                 .get(&path)
                 .await
                 .and_then(|answer| answer.json())
-                .unwrap_or_else(|error| panic!("list clusters: {error}"));
+                .unwrap_or_else(|error| panic!("failed to list clusters: {error}"));
             let clusters = list["items"].as_array().into_iter().flatten();
             count += clusters.filter(|cluster| !is_ready(cluster)).count();
             match list["metadata"]["continue"].as_str() {

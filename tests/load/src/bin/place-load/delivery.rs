@@ -1,4 +1,4 @@
-//! One workload after the other, through real agents into simulated members.
+//! Propagation latency: sends workloads one at a time through real agents to simulated member clusters.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -17,23 +17,23 @@ use crate::{
     objects::{self, NAMESPACE},
 };
 
-/// From the start of the agents until the last is Ready.
+/// Timeout for the clusters to become Ready after their agents start.
 const JOINS: Duration = Duration::from_mins(5);
-/// For one workload.
+/// Timeout for one workload.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// The bars, in milliseconds: the object in the member, half of them and all but one in a hundred; the status back.
+/// Targets in milliseconds: p50 and p99 until the object is in the member, and p50 until its status is aggregated.
 const ARRIVED: (f64, f64) = (30.0, 100.0);
 const RETURNED: f64 = 80.0;
 
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Members, each with an agent of its own: as many processes.
+    /// Number of member clusters, each with its own agent process.
     #[arg(long, default_value_t = 100)]
     agents: usize,
-    /// Workloads.
+    /// Number of workloads.
     #[arg(long, default_value_t = 500)]
     workloads: usize,
-    /// Between one that is done and the next.
+    /// Pause between the completion of one workload and the start of the next.
     #[arg(long, default_value = "50ms", value_parser = humantime::parse_duration)]
     pause: Duration,
 }
@@ -84,7 +84,7 @@ pub async fn run(flags: &Flags) -> Result<Missed, Failed> {
         let all = async { tokio::join!(write, arrival, back) };
         let (written, arrival, back) = tokio::time::timeout(PATIENCE, all)
             .await
-            .map_err(|_| format!("{name} is not back within {PATIENCE:?}"))?;
+            .map_err(|_| format!("{name} has no aggregated status within {PATIENCE:?}"))?;
         written?;
         arrived.push(arrival - begun);
         back?;
@@ -101,12 +101,12 @@ pub async fn run(flags: &Flags) -> Result<Missed, Failed> {
     let [arrived, applied, ready] =
         [&mut arrived, &mut applied, &mut ready].map(|samples| Summary::of(samples));
     println!(
-        "{} workloads through {} agents, one after the other",
+        "{} workloads through {} agents, one at a time",
         flags.workloads, flags.agents
     );
     println!("  in the member          {arrived}");
-    println!("  its status is back     {applied}");
-    println!("  all its pods are ready {ready}");
+    println!("  status aggregated      {applied}");
+    println!("  all pods ready         {ready}");
     println!(
         "  control plane          {:.0} MB resident, {:.2} cores",
         cost.resident_megabytes, cost.cores
@@ -114,31 +114,31 @@ pub async fn run(flags: &Flags) -> Result<Missed, Failed> {
     let mut missed = Missed::new();
     hold(&mut missed, "in the member, p50", arrived.p50, ARRIVED.0);
     hold(&mut missed, "in the member, p99", arrived.p99, ARRIVED.1);
-    hold(&mut missed, "status back, p50", applied.p50, RETURNED);
+    hold(&mut missed, "status aggregated, p50", applied.p50, RETURNED);
     Ok(missed)
 }
 
-/// When a Deployment is in the member.
+/// Returns a future that resolves to the time at which the Deployment is created in the member.
 fn arrival(member: &Target, name: &str) -> impl Future<Output = Instant> + use<> {
     let resource = Resource::new("apps", "deployments");
     let key = Key::new(resource, Some(NAMESPACE), name);
     let store = member.member().store.clone();
     let (_, mut watch) = store.list_and_watch(&Scope::object(&key));
     async move {
-        // The watch of one object that is not there yet begins with its creation.
+        // The object does not exist yet, so the first event of its watch is its creation.
         let _ = watch.next().await;
         drop(store);
         Instant::now()
     }
 }
 
-/// What Deployments come to show of their copies, by name.
+/// Status aggregation latencies of the Deployments on the control plane, by name.
 struct Returns {
     templates: Watch,
     begun: HashMap<String, Instant>,
-    /// Until there was anything.
+    /// Time until the first aggregated status.
     first: HashMap<String, Duration>,
-    /// Until all replicas were ready.
+    /// Time until all replicas were ready.
     ready: HashMap<String, Duration>,
 }
 
@@ -149,7 +149,7 @@ impl Returns {
         let object: &Value = &event["object"];
         let status = &object["status"];
         let name = object["metadata"]["name"].as_str().unwrap_or_default();
-        // The control plane itself writes no conditions there: these are the member's.
+        // The control plane writes no conditions of its own, so any condition comes from the member.
         let Some(begun) = self
             .begun
             .get(name)

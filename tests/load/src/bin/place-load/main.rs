@@ -1,4 +1,4 @@
-//! How long placement takes: one workload on its way to a member and back, and a thousand of them over a thousand clusters.
+//! Placement benchmarks: the round trip of one workload to a member, and a thousand workloads over a thousand clusters.
 
 mod delivery;
 mod objects;
@@ -12,8 +12,8 @@ use evenkeel_tests::targets::{Failed, Missed, conclude, hold};
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Places workloads on a control plane that it starts itself, and reports latencies and cost. Members, agents and control
-/// plane share this machine. Exits with 1 when a bar is missed.
+/// Starts a control plane, places workloads, and reports latencies and resource usage. The members, the agents and the
+/// control plane share this machine. Exits with 1 if a target is missed.
 #[derive(Parser)]
 #[command(version, about)]
 struct Flags {
@@ -23,9 +23,9 @@ struct Flags {
 
 #[derive(Subcommand)]
 enum What {
-    /// From the write of a Deployment and its policy to the object in the member, and its status back.
+    /// Measure the time from creating a Deployment and its policy until it is in the member, and until its status is aggregated.
     Delivery(delivery::Flags),
-    /// The first pass over many workloads and many clusters, and what the death of one cluster costs.
+    /// Measure the initial placement of many workloads on many clusters, and the reconciles that one failed cluster causes.
     Scale(scale::Flags),
 }
 

@@ -1,4 +1,4 @@
-//! What is placed.
+//! The workloads and policies of the placement benchmarks.
 
 use evenkeel_tests::wire::Connection;
 use serde_json::{Value, json};
@@ -19,7 +19,7 @@ pub fn bindings() -> String {
     format!("/apis/work.karmada.io/v1alpha2/namespaces/{NAMESPACE}/resourcebindings")
 }
 
-/// A workload of usual size; `kind` is a label that policies select by.
+/// Builds a Deployment of typical size. `kind` is the value of a label that policies select by.
 pub fn deployment(name: &str, kind: &str, replicas: usize) -> Value {
     json!({
         "apiVersion": "apps/v1", "kind": "Deployment",
@@ -36,7 +36,7 @@ pub fn deployment(name: &str, kind: &str, replicas: usize) -> Value {
     })
 }
 
-/// A policy for Deployments that `selects` in the words of a resource selector.
+/// Builds a PropagationPolicy for Deployments. `selects` holds additional fields of its resource selector.
 pub fn policy(name: &str, selects: &Value, placement: &Value) -> Value {
     let mut selector = json!({"apiVersion": "apps/v1", "kind": "Deployment"});
     for (field, value) in selects.as_object().into_iter().flatten() {
@@ -48,7 +48,7 @@ pub fn policy(name: &str, selects: &Value, placement: &Value) -> Value {
     })
 }
 
-/// Creates an object, or says why not.
+/// Creates an object. The error contains the server's response.
 pub async fn create(connection: &mut Connection, path: &str, body: &Value) -> Result<(), Failed> {
     let answer = connection.post(path, body).await?;
     if answer.code.is_success() {

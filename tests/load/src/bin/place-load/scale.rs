@@ -1,4 +1,4 @@
-//! Many workloads over many clusters at once. The clusters are agents' wire behaviour, without members behind it.
+//! Placement at scale: many workloads over many clusters. The clusters are simulated agents without member clusters.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,39 +20,39 @@ use tokio::{
 
 use crate::{Failed, Missed, hold, objects};
 
-/// For each stage of the run.
+/// Timeout for each stage of the run.
 const PATIENCE: Duration = Duration::from_mins(5);
-/// Nothing happens any more when no template had a turn for so long.
+/// The control plane counts as idle when it has reconciled no resource template for this long.
 const QUIET: Duration = Duration::from_secs(2);
-/// Between two counts of the bindings.
+/// Interval between two counts of the bindings.
 const LOOK: Duration = Duration::from_millis(20);
-/// Requests under way while workloads are made.
+/// Number of concurrent requests while the workloads are created.
 const WRITERS: usize = 16;
-/// The bar for the first pass, in milliseconds.
+/// Target for the initial placement, in milliseconds.
 const PLACED: f64 = 2000.0;
-/// The bar for the processor when nothing happens: leases of all clusters, and nothing else.
+/// Target for idle CPU usage, in cores, when the only load is the clusters' lease renewals.
 const IDLE: f64 = 0.05;
 
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Clusters.
+    /// Number of clusters.
     #[arg(long, default_value_t = 1000)]
     clusters: usize,
-    /// Workloads: one half copied, the other divided.
+    /// Number of workloads: half of them Duplicated, half Divided.
     #[arg(long, default_value_t = 1000)]
     workloads: usize,
-    /// Clusters that a copied one goes to.
+    /// Number of clusters for each Duplicated workload.
     #[arg(long, default_value_t = 10)]
     copies: usize,
-    /// Clusters that a divided one is divided over, with two replicas in each.
+    /// Number of clusters for each Divided workload, with two replicas in each.
     #[arg(long, default_value_t = 100)]
     shares: usize,
-    /// How long to measure the cost of rest.
+    /// How long to measure idle CPU usage.
     #[arg(long, default_value = "30s", value_parser = humantime::parse_duration)]
     rest: Duration,
 }
 
-/// The clusters' agents, each a task that can be ended.
+/// The clusters' simulated agents, each a task that can be aborted.
 struct Agents {
     tasks: JoinSet<()>,
     handles: Vec<AbortHandle>,
@@ -89,10 +89,10 @@ fn join(control_plane: &ControlPlane, flags: &Flags) -> Agents {
     agents
 }
 
-/// Until no template has had a turn for a while. Returns when the last one was seen.
+/// Waits until no resource template has been reconciled for [`IDLE_AFTER`]. Returns when the last reconcile was observed.
 async fn at_rest(control_plane: &ControlPlane) -> Instant {
     let mut last = (Instant::now(), -1.0);
-    eventually("placement comes to rest", PATIENCE, async || {
+    eventually("placement becomes idle", PATIENCE, async || {
         let turns = control_plane
             .metric("evenkeel_propagation_turns_total")
             .await;
@@ -102,7 +102,7 @@ async fn at_rest(control_plane: &ControlPlane) -> Instant {
         if last.0.elapsed() >= QUIET {
             Ok(())
         } else {
-            Err(format!("{turns} turns"))
+            Err(format!("{turns} reconciles"))
         }
     })
     .await;
@@ -137,7 +137,7 @@ pub async fn run(flags: &Flags) -> Result<Missed, Failed> {
     );
     hold(
         &mut missed,
-        "the first pass",
+        "initial placement",
         placed.as_secs_f64() * 1e3,
         PLACED,
     );
@@ -157,9 +157,9 @@ pub async fn run(flags: &Flags) -> Result<Missed, Failed> {
     let gauge = Gauge::start(control_plane.process().pid());
     tokio::time::sleep(flags.rest).await;
     let cores = gauge.read().cores;
-    println!("  at rest {cores:.3} cores");
+    println!("  idle: {cores:.3} cores");
     if cores > IDLE {
-        missed.push(format!("at rest {cores:.3} cores, the bar {IDLE}"));
+        missed.push(format!("idle: {cores:.3} cores, target {IDLE}"));
     }
 
     let held = held(&control_plane, &name(0)).await?;
@@ -173,11 +173,11 @@ pub async fn run(flags: &Flags) -> Result<Missed, Failed> {
         .metric("evenkeel_propagation_turns_total")
         .await
         - before;
-    println!("  a cluster that held {held} of them dies: {turns:.0} turns");
-    // One for the cluster's state, one for what that writes, and the same for its taint.
+    println!("  a cluster with {held} workloads fails: {turns:.0} reconciles");
+    // Allow four per workload: one for the cluster's state change, one for the resulting write, and the same for its taint.
     if turns > 4.0 * held as f64 + 10.0 {
         missed.push(format!(
-            "{turns:.0} turns for the {held} workloads of a dead cluster"
+            "{turns:.0} reconciles for the {held} workloads of a failed cluster"
         ));
     }
 
@@ -186,14 +186,14 @@ pub async fn run(flags: &Flags) -> Result<Missed, Failed> {
     let up = begun.elapsed();
     let done = at_rest(&control_plane).await - begun;
     println!(
-        "  a restart: ready after {:.1} s, everything looked at after {:.1} s",
+        "  restart: ready after {:.1} s, all workloads reconciled after {:.1} s",
         up.as_secs_f64(),
         done.as_secs_f64()
     );
     Ok(missed)
 }
 
-/// How many clusters are Ready.
+/// Counts the Ready clusters.
 async fn ready(control_plane: &ControlPlane) -> Result<usize, String> {
     let list = control_plane.object(wire_objects::CLUSTERS).await?;
     let is_ready = |cluster: &&Value| {
@@ -229,8 +229,8 @@ async fn create(control_plane: &ControlPlane, flags: &Flags) -> Result<(), Faile
         .await
 }
 
-/// Creates the policies, and waits until every workload has a stored binding with its clusters. They are counted by a list of one:
-/// a watch would add the time that megabytes of them take to arrive, while the Works are being written.
+/// Creates the policies, and waits until every workload has a scheduled binding. Counts the bindings with `limit=1` lists,
+/// because a watch would add the time to transfer megabytes of bindings while the Works are being written.
 async fn place(control_plane: &ControlPlane, flags: &Flags) -> Result<Duration, Failed> {
     let groups = |count: usize| json!([{"spreadByField": "cluster", "minGroups": count, "maxGroups": count}]);
     let copied = json!({"spreadConstraints": groups(flags.copies)});
@@ -266,13 +266,17 @@ async fn place(control_plane: &ControlPlane, flags: &Flags) -> Result<Duration, 
         let clusters = binding["spec"]["clusters"].as_array().map_or(0, Vec::len);
         let metadata = &binding["metadata"];
         if metadata["generation"] != 1 || ![flags.copies, flags.shares].contains(&clusters) {
-            return Err(format!("{} was not made with its clusters", metadata["name"]).into());
+            return Err(format!(
+                "{} was not created with the expected number of clusters",
+                metadata["name"]
+            )
+            .into());
         }
     }
     Ok(took)
 }
 
-/// How many workloads have a copy in a cluster.
+/// Counts the workloads that are scheduled to `cluster`.
 async fn held(control_plane: &ControlPlane, cluster: &str) -> Result<usize, Failed> {
     let list = control_plane.object(&objects::bindings()).await?;
     let has_it = |binding: &&Value| {

@@ -1,4 +1,4 @@
-//! What can break, and how it is made to.
+//! The fault scenarios, and how each one is injected and recovered from.
 
 use std::{path::Path, process::Command, time::Duration};
 
@@ -8,15 +8,15 @@ use evenkeel_tests::harness::{
 };
 use tokio::time::{Instant, sleep};
 
-/// Little room, so that it can be taken away; and what is the default since 3.5: a member that was alone disturbs no election.
+/// etcd flags: a quota small enough to exhaust, and pre-vote (default since 3.5), so that a rejoining member forces no election.
 pub const ETCD: [&str; 2] = ["--quota-backend-bytes=104857600", "--pre-vote"];
 const FINDS: Duration = Duration::from_mins(1);
-/// Each fsync takes so much longer.
+/// The strace injection that delays each fsync by 0.3 s.
 const DELAY: &str = "fsync,fdatasync:delay_enter=300000";
-/// A leader stands still for so long: another one leads after 3 to 4 s. Then the next one does.
+/// How long each leader is paused. Another replica takes over after 3 to 4 s, and is paused next.
 const STANDS_STILL: Duration = Duration::from_secs(8);
 
-/// What breaks.
+/// A fault scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Scene {
     LeaderKilled,
@@ -33,7 +33,7 @@ pub enum Scene {
     ClockStep,
 }
 
-/// Something that goes on.
+/// An injected fault, with the state that is needed to recover from it.
 enum Broken {
     Faults(Vec<Fault>),
     Full,
@@ -45,22 +45,22 @@ enum Broken {
 impl Scene {
     pub fn text(self) -> &'static str {
         match self {
-            Self::LeaderKilled => "replica that leads killed",
-            Self::ReplicaKilled => "another replica killed",
-            Self::LeadersPaused => "each replica that leads stands still for 8 s",
-            Self::EtcdLeaderKilled => "leader of etcd killed",
-            Self::MinorityPartitioned => "leader of etcd cut off from everybody",
-            Self::MajorityLost => "two members of etcd killed",
-            Self::QuotaFull => "etcd's quota used up",
-            Self::DiskFull => "disk of the leader of etcd full",
-            Self::SlowDisk => "each fsync of one member of etcd takes 0.3 s",
-            Self::SlowLeaderDisk => "each fsync of the leader of etcd takes 0.3 s",
-            Self::SlowDisks => "each fsync of all members of etcd takes 0.3 s",
-            Self::ClockStep => "clock of the replica that leads an hour ahead",
+            Self::LeaderKilled => "leader replica killed",
+            Self::ReplicaKilled => "follower replica killed",
+            Self::LeadersPaused => "each leader replica paused for 8 s",
+            Self::EtcdLeaderKilled => "etcd leader killed",
+            Self::MinorityPartitioned => "etcd leader partitioned",
+            Self::MajorityLost => "two etcd members killed",
+            Self::QuotaFull => "etcd quota exhausted",
+            Self::DiskFull => "disk of the etcd leader full",
+            Self::SlowDisk => "each fsync of one etcd follower takes 0.3 s",
+            Self::SlowLeaderDisk => "each fsync of the etcd leader takes 0.3 s",
+            Self::SlowDisks => "each fsync of all etcd members takes 0.3 s",
+            Self::ClockStep => "clock of the leader replica an hour ahead",
         }
     }
 
-    /// Breaks it for so long, and mends it.
+    /// Injects the fault, waits for `duration`, and recovers from it.
     pub async fn play(self, ensemble: &mut Ensemble, clocks: &Path, lasts: Duration) {
         if self == Self::LeadersPaused {
             return pause_leaders(ensemble, lasts).await;
@@ -123,7 +123,7 @@ impl Broken {
             }
             Self::Slow(tracers) => {
                 for mut tracer in tracers {
-                    // Asked to end, it lets go of what it traces.
+                    // On SIGTERM, strace detaches from the traced process.
                     tracer.terminate(FINDS).await;
                 }
             }
@@ -132,7 +132,7 @@ impl Broken {
     }
 }
 
-/// Whoever leads stands still until another one does, and goes on.
+/// Repeatedly pauses the leader until another replica has taken over, and then resumes it.
 async fn pause_leaders(ensemble: &mut Ensemble, lasts: Duration) {
     let end = Instant::now() + lasts;
     while Instant::now() < end {
@@ -140,22 +140,24 @@ async fn pause_leaders(ensemble: &mut Ensemble, lasts: Duration) {
         ensemble.strike(Fault::ReplicaPaused(leader));
         sleep(STANDS_STILL).await;
         ensemble.mend(Fault::ReplicaPaused(leader));
-        eventually("it knows that another one leads", FINDS, async || {
+        eventually("the resumed replica steps down", FINDS, async || {
             let leads = ensemble.replicas[leader].metric("evenkeel_leader").await > 0.5;
-            (!leads).then_some(()).ok_or("it does not")
+            (!leads)
+                .then_some(())
+                .ok_or("it still reports that it is the leader")
         })
         .await;
     }
 }
 
 async fn everybody_answers(etcd: &Etcd) {
-    eventually("all members of etcd answer", FINDS, async || {
+    eventually("all etcd members are healthy", FINDS, async || {
         etcd.ctl(&["endpoint", "health"]).map(drop)
     })
     .await;
 }
 
-/// Gives a member a disk of its own, lets it lead, takes the room away, and writes until it notices.
+/// Moves an etcd member to its own disk, makes it the leader, fills the disk, and writes until the member exits.
 async fn fill_disk(etcd: &mut Etcd, at: usize) {
     etcd.members[at].move_to_disk();
     everybody_answers(etcd).await;
@@ -177,12 +179,12 @@ fn slow_down(ensemble: &mut Ensemble, folder: &Path, which: &[usize]) -> Broken 
                 &ensemble.etcd.members[*at].process().pid().to_string(),
             ]);
         Process::start("strace", &mut command, &folder.join("strace.log"))
-            .unwrap_or_else(|error| panic!("strace: {error}"))
+            .unwrap_or_else(|error| panic!("failed to start strace: {error}"))
     };
     Broken::Slow(which.iter().map(start).collect())
 }
 
-/// The wall clock of a replica.
+/// Returns the fake wall clock of replica `at`.
 pub fn clock(folder: &Path, at: usize) -> Dial {
     Dial::new(folder.join(format!("clock-{at}")))
 }

@@ -1,4 +1,4 @@
-//! Clients that write and read through whichever replica serves them, and remember what they were told.
+//! Clients that write and read through any available replica, and record which writes were acknowledged.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -18,19 +18,19 @@ const PAUSE: Duration = Duration::from_millis(100);
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 const POLICIES: &str = "/apis/policy.karmada.io/v1alpha1/namespaces/default/propagationpolicies";
-/// Answered from memory.
+/// A read that the replica serves from its cache.
 const OLD: &str = "/api/v1/namespaces/default?resourceVersion=0";
 
-/// What a client does.
+/// The requests that a client sends.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Task {
     /// Creates objects at a path.
     Write(&'static str),
-    /// Reads what may be old.
+    /// Reads from the cache, which may be stale.
     Read,
 }
 
-/// Running clients.
+/// The running clients.
 pub struct Load {
     stop: CancellationToken,
     clients: JoinSet<Option<()>>,
@@ -41,24 +41,24 @@ pub struct Load {
 struct Shared {
     acknowledged: Vec<(&'static str, String)>,
     odd: Vec<String>,
-    /// Of each client: when it last had what it asked for, and how long it ever had to wait for that.
+    /// For each client: the time of its last successful request, and the longest gap between two successful requests.
     waits: Vec<(Task, Instant, Duration)>,
 }
 
-/// What they saw.
+/// Availability and durability as the clients observed them.
 pub struct Seen {
-    /// Between two acknowledged writes of one client.
+    /// The longest gap between two acknowledged writes of one client.
     pub unwritten: Duration,
-    /// Between two reads of what may be old.
+    /// The longest gap between two successful cached reads.
     pub unread: Duration,
     pub acknowledged: usize,
     pub lost: usize,
-    /// Refusals that did not say when to come back.
+    /// Error responses without a `Retry-After` header.
     pub odd: Vec<String>,
 }
 
 impl Load {
-    /// With `places`, one of them gives the controllers work to do.
+    /// Starts the clients. With `with_workloads`, one more client creates Deployments, so that the controllers write too.
     pub async fn start(ensemble: &Ensemble, places: bool) -> Self {
         let mut tasks = vec![Task::Write(CONFIG_MAPS); WRITERS];
         tasks.push(Task::Read);
@@ -98,14 +98,15 @@ impl Load {
         }
     }
 
-    /// Ends it, and looks for everything that was acknowledged.
+    /// Stops the clients, and checks that every acknowledged object exists.
     pub async fn stop(mut self, ensemble: &Ensemble) -> Seen {
         self.stop.cancel();
         while self.clients.join_next().await.is_some() {}
         let mut there = HashSet::new();
         for path in [CONFIG_MAPS, DEPLOYMENTS] {
             let listed = ensemble.replicas[0].object(path).await;
-            let listed = listed.unwrap_or_else(|why| panic!("no list: {why}"));
+            let listed =
+                listed.unwrap_or_else(|why| panic!("failed to list the written objects: {why}"));
             let items = listed["items"].as_array().into_iter().flatten();
             let names = items.filter_map(|item| item["metadata"]["name"].as_str());
             there.extend(names.map(|name| (path, name.to_owned())));
@@ -130,7 +131,7 @@ impl Load {
     }
 }
 
-/// Sends the Deployments that come to a member.
+/// Creates a policy that propagates all Deployments to member `m0`.
 async fn place(ensemble: &Ensemble) {
     let policy = json!({
         "apiVersion": "policy.karmada.io/v1alpha1",
@@ -145,9 +146,9 @@ async fn place(ensemble: &Ensemble) {
     let answer = endpoint
         .once(http::Method::POST, POLICIES, Some(&policy))
         .await
-        .unwrap_or_else(|error| panic!("no policy: {error}"));
+        .unwrap_or_else(|error| panic!("failed to create the policy: {error}"));
     let made = answer.code.is_success() || answer.code == StatusCode::CONFLICT;
-    assert!(made, "no policy: {}", answer.text());
+    assert!(made, "failed to create the policy: {}", answer.text());
 }
 
 fn object(path: &str, name: &str) -> Value {
@@ -176,7 +177,7 @@ struct Client {
 }
 
 impl Client {
-    /// Stays with a replica that serves, and goes to the next one when it does not.
+    /// Sends requests to one replica, and fails over to the next one when a request fails.
     async fn run(self) {
         let mut connection = None;
         let mut at = self.number;
@@ -203,7 +204,7 @@ impl Client {
         }
     }
 
-    /// Whether it had what it asked for.
+    /// Records a response, and returns whether the request succeeded.
     fn note(&self, name: String, answer: Option<Answer>) -> bool {
         let Some(answer) = answer else {
             return false;

@@ -1,4 +1,4 @@
-//! What clients and agents notice when something breaks below three control planes on three members of etcd.
+//! Fault injection for three control plane replicas on a three-member etcd: measures the effect on clients and agents.
 
 mod faults;
 mod load;
@@ -19,32 +19,32 @@ use self::load::Load;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Lets one thing after the other break, for a while, and prints a table; or everything at once. Needs root, etcd, etcdctl, and for some of the
-/// scenes strace and faketime.
+/// Runs fault scenarios one at a time and prints a table of their effects, or runs a soak test with random faults. Needs
+/// root, etcd and etcdctl. Some scenarios also need strace or faketime.
 #[derive(Parser)]
 #[command(version, about)]
 struct Flags {
-    /// What breaks; everything, if none is named.
+    /// The scenarios to run. Defaults to all of them.
     #[arg(value_enum)]
     scenes: Vec<Scene>,
-    /// For how long.
+    /// Duration of each fault.
     #[arg(long, default_value = "60s", value_parser = humantime::parse_duration)]
     lasts: Duration,
-    /// Members, each with an agent.
+    /// Number of member clusters, each with an agent.
     #[arg(long, default_value_t = 6)]
     agents: usize,
-    /// Everything at once instead, at random, and for so long. Memory and files must not grow, nobody who is alive may be called
-    /// Unknown, and at the end everything is where it is to be. Ctrl-C ends it earlier, with all of that.
+    /// Run a soak test with random faults for this long instead. Memory and open files must not grow, no healthy cluster may
+    /// turn Unknown, and all workloads must converge at the end. Ctrl-C ends the test early and still runs these checks.
     #[arg(long, value_parser = humantime::parse_duration, value_name = "DURATION", conflicts_with_all = ["scenes", "lasts"])]
     soak: Option<Duration>,
-    /// Agents without members beside the others, in a soak.
+    /// Number of additional simulated agents without member clusters, in a soak test.
     #[arg(long, default_value_t = 500, requires = "soak")]
     fleet: usize,
 }
 
-/// Until a cluster joins, and until everything is as it was.
+/// Timeout for a cluster to join, and for the system to converge after faults.
 const SETTLES: Duration = Duration::from_mins(2);
-/// Whoever is to be called Unknown for what happened is by then: the grace period, and some more.
+/// Observation time after a fault. It exceeds the grace period, so a cluster that turns Unknown because of the fault has done so.
 const AFTERWARDS: Duration = Duration::from_secs(50);
 
 #[tokio::main]
@@ -75,7 +75,7 @@ async fn main() -> ExitCode {
     ensemble.leader(SETTLES).await;
     let _fleet = join(&ensemble, flags.agents).await;
     println!(
-        "| what | longest without a write | longest without a read from memory | false Unknowns | acknowledged writes lost | of |"
+        "| fault | longest write gap | longest cached read gap | false Unknowns | acknowledged writes lost | acknowledged writes |"
     );
     println!("|---|---|---|---|---|---|");
     let mut is_good = true;
@@ -99,7 +99,7 @@ async fn main() -> ExitCode {
             seen.acknowledged
         );
         for odd in &seen.odd {
-            eprintln!("refused without a word of when to come back: {odd}");
+            eprintln!("error response without Retry-After: {odd}");
         }
         is_good &= blamed == 0 && seen.lost == 0 && seen.odd.is_empty();
         if let Some(record) = record {
@@ -113,7 +113,7 @@ async fn main() -> ExitCode {
     }
 }
 
-/// Whose changes took effect. `false`: some should not have.
+/// Prints the result of the fencing check. Returns `false` if a stale leader's write or an unfenced write took effect.
 async fn tell(findings: &Findings, ensemble: &Ensemble) -> bool {
     let mut refused = 0.0;
     for replica in &ensemble.replicas {
@@ -126,19 +126,19 @@ async fn tell(findings: &Findings, ensemble: &Ensemble) -> bool {
         free,
     } = findings;
     println!(
-        "{terms} times another one led; {led} changes by those who did, {refused} refused that came too late, {} made",
+        "{terms} leader changes; {led} fenced writes, {refused} stale writes rejected, {} stale writes committed",
         late.len()
     );
     for what in late {
-        eprintln!("came too late, and was made: {what}");
+        eprintln!("a stale leader's write was committed: {what}");
     }
     for what in free {
-        eprintln!("by a controller, whoever leads: {what}");
+        eprintln!("a controller's write was not fenced: {what}");
     }
     late.is_empty() && free.is_empty()
 }
 
-/// Members whose agents know all replicas.
+/// Starts and joins member clusters whose agents are configured with all replicas.
 async fn join(ensemble: &Ensemble, count: usize) -> Vec<(Target, Agent)> {
     let first = &ensemble.replicas[0];
     let servers: Vec<_> = ensemble
@@ -162,11 +162,11 @@ async fn join(ensemble: &Ensemble, count: usize) -> Vec<(Target, Agent)> {
     fleet
 }
 
-/// How often a cluster was called Unknown so far.
+/// Counts the `ClusterStatusUnknown` events so far.
 async fn unknowns(ensemble: &Ensemble) -> u64 {
     let replica: &ControlPlane = &ensemble.replicas[0];
     let events = replica.object("/api/v1/events").await;
-    let events = events.unwrap_or_else(|why| panic!("no events: {why}"));
+    let events = events.unwrap_or_else(|why| panic!("failed to list events: {why}"));
     let count = |event: &serde_json::Value| event["count"].as_u64().unwrap_or(1).max(1);
     let unknown = events["items"]
         .as_array()

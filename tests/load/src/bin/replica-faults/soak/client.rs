@@ -1,4 +1,4 @@
-//! A client that asks until it is told: of another replica when one does not answer, or cannot.
+//! A client that retries each request on the next replica until it gets a response that is not a transient error.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use tokio::time::sleep;
 const DEADLINE: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// See the [module](self).
+/// An API client that fails over between the replicas.
 pub struct Client {
     endpoints: Vec<Endpoint>,
     at: usize,
@@ -22,7 +22,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Begins with one of the replicas.
+    /// Creates a client that starts at replica `first`.
     pub fn new(ensemble: &Ensemble, first: usize) -> Self {
         let replicas = ensemble.replicas.iter();
         let endpoints = replicas.map(|replica| Endpoint {
@@ -36,7 +36,7 @@ impl Client {
         }
     }
 
-    /// The connection to the replica that it is at.
+    /// Returns the connection to the current replica, and connects first if necessary.
     pub async fn connected(&mut self) -> Option<&mut Connection> {
         if self.connection.is_none() {
             let endpoint = &self.endpoints[self.at % self.endpoints.len()];
@@ -45,7 +45,7 @@ impl Client {
         self.connection.as_mut()
     }
 
-    /// Goes on to the next replica.
+    /// Fails over to the next replica.
     pub async fn leave(&mut self) {
         self.connection = None;
         self.at += 1;
@@ -65,13 +65,13 @@ impl Client {
         }
     }
 
-    /// `None`: there is none.
+    /// Gets an object or a list. Returns `None` if it does not exist or the request is rejected.
     pub async fn get(&mut self, path: &str) -> Option<Value> {
         let answer = self.ask(Method::GET, path, "", Bytes::new()).await;
         answer.json().ok().filter(|_| answer.code.is_success())
     }
 
-    /// Makes an object what it is to be, whether it is there or not. `Err`: why not.
+    /// Creates or updates an object with server-side apply. The error is the server's response.
     pub async fn apply(&mut self, path: &str, object: &Value) -> Result<(), String> {
         let path = format!("{path}?fieldManager=soak&force=true");
         let content = "application/apply-patch+yaml";
@@ -81,7 +81,7 @@ impl Client {
         done.then_some(()).ok_or_else(|| answer.text())
     }
 
-    /// Deletes what there may be: an object, or all of a path.
+    /// Deletes an object or a collection. A missing object is not an error.
     pub async fn delete(&mut self, path: &str) -> Result<(), String> {
         let answer = self.ask(Method::DELETE, path, "", Bytes::new()).await;
         let done = answer.code.is_success() || answer.code == StatusCode::NOT_FOUND;
@@ -89,7 +89,7 @@ impl Client {
     }
 }
 
-/// Whoever is told this asks again.
+/// Returns whether a request with this response status should be retried.
 fn is_passing(code: StatusCode) -> bool {
     code.is_server_error() || [StatusCode::TOO_MANY_REQUESTS, StatusCode::CONFLICT].contains(&code)
 }

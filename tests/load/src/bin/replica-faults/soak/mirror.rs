@@ -1,4 +1,4 @@
-//! A client that lists and watches, and so knows at any time what is there, whatever becomes of the replica that tells it.
+//! A reflector: lists and watches one collection into a cache, and fails over when its replica becomes unavailable.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -14,13 +14,13 @@ use tokio::task::AbortHandle;
 
 use super::client::Client;
 
-/// Until it has heard of everything.
+/// Timeout for the cache to catch up with the server.
 const CATCHES_UP: Duration = Duration::from_secs(30);
 
-/// Versions of objects, by namespace and name.
+/// Resource versions, by namespace and name.
 type Versions = BTreeMap<(String, String), String>;
 
-/// See the [module](self).
+/// The cached resource versions of one collection, and the task that updates them.
 pub struct Mirror {
     path: String,
     versions: Arc<Mutex<Versions>>,
@@ -47,7 +47,7 @@ fn versions_of(list: &Value) -> Versions {
 }
 
 impl Mirror {
-    /// Begins at one of the replicas.
+    /// Starts to list and watch `path` at replica `first`.
     pub fn start(ensemble: &Ensemble, first: usize, path: &str) -> Self {
         let versions = Arc::<Mutex<Versions>>::default();
         let (known, listed) = (Arc::clone(&versions), path.to_owned());
@@ -55,7 +55,7 @@ impl Mirror {
         let task = tokio::spawn(async move {
             let mut at = None;
             loop {
-                // What ends a watch is no matter, if the next one goes on where it was.
+                // The reason that a watch ended is irrelevant, because the next one resumes from its last resource version.
                 let _ = follow(&mut client, &listed, &known, &mut at).await;
                 client.leave().await;
             }
@@ -67,7 +67,7 @@ impl Mirror {
         }
     }
 
-    /// `Err`: what it knows is not what is there.
+    /// Waits until the cache equals a list from `replica`. The error describes the difference.
     pub async fn agrees(&self, replica: &ControlPlane) -> Result<(), String> {
         within(CATCHES_UP, async || {
             let there = versions_of(&replica.object(&self.path).await?);
@@ -79,7 +79,7 @@ impl Mirror {
             let missing = there.iter().find(differs);
             let (path, known, there) = (&self.path, known.len(), there.len());
             Err(format!(
-                "who watches {path} knows {known} of {there}, and not {missing:?}"
+                "the watcher of {path} has {known} objects and the server {there}; missing or stale: {missing:?}"
             ))
         })
         .await

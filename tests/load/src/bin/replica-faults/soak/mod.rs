@@ -1,8 +1,8 @@
-//! Everything at once, for long: agents with members, many more without, workloads that come, change and go, clients that list
-//! and watch, and all the time a replica and a member of etcd that are killed, stand still or are cut off.
+//! Soak test: real agents with member clusters, many simulated agents, workloads that are created, updated and deleted, and
+//! clients that list and watch, while a replica and an etcd member are continually killed, paused or partitioned.
 //!
-//! - [`client`], [`workloads`], [`mirror`]: who writes, and who watches
-//! - [`resources`]: what every process has of memory and files
+//! - [`client`], [`workloads`], [`mirror`]: the clients that write and watch
+//! - [`resources`]: the memory and open files of every process
 
 mod client;
 mod mirror;
@@ -35,17 +35,17 @@ use self::{
 };
 use crate::{SETTLES, join, unknowns};
 
-/// Clients that change workloads.
+/// Number of clients that change workloads.
 const OWNERS: usize = 6;
 const INTERVAL: Duration = Duration::from_secs(10);
-/// Events live for an hour. Those of workloads go sooner here, or a run would end before it has its size.
+/// Interval at which the workloads' Events are deleted. With their one-hour TTL, memory would not level off within a run.
 const FORGETS: Duration = Duration::from_mins(1);
-/// What a process may have open beyond what it had before anybody came.
+/// The number of files that a replica may have open at the end, beyond those it had before any client connected.
 const SPARE_FILES: usize = 4;
 
 type Members = Vec<(Target, Agent)>;
 
-/// `agents` have members, and `fleet` others have none. `false`: a bar is missed.
+/// Runs the test with `agents` real agents and `fleet` simulated ones. Returns `false` if a target is missed.
 pub async fn run(lasts: Duration, agents: usize, fleet: usize) -> bool {
     let etcd = ["--pre-vote"];
     let mut ensemble = Ensemble::start_with(Timings::DEFAULT, &etcd, |_| Vec::new()).await;
@@ -61,7 +61,7 @@ pub async fn run(lasts: Duration, agents: usize, fleet: usize) -> bool {
     let body = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}});
     let path = format!("/api/v1/namespaces/{NAMESPACE}");
     let made = namespace.apply(&path, &body).await;
-    made.unwrap_or_else(|why| panic!("no namespace: {why}"));
+    made.unwrap_or_else(|why| panic!("failed to create the namespace: {why}"));
     let names: Vec<_> = members
         .iter()
         .map(|(member, _)| member.name.clone())
@@ -91,7 +91,7 @@ pub async fn run(lasts: Duration, agents: usize, fleet: usize) -> bool {
             "{name}: {:.1} MB and {} files in the third quarter, {:.1} MB and {} files in the last",
             before.megabytes, before.files, after.megabytes, after.files
         );
-        // Clients have members in them, and etcd keeps what its disk has in memory.
+        // The client process contains the simulated members, and etcd maps its database into memory, so both may grow.
         let is_ours = name.starts_with("replica") || name.starts_with("agent");
         if grew && is_ours {
             missed.push(format!("the memory of {name} grows"));
@@ -101,7 +101,7 @@ pub async fn run(lasts: Duration, agents: usize, fleet: usize) -> bool {
     stop.cancel();
     let (mut wishes, mut changes) = (Wishes::new(), 0);
     while let Some(owner) = owners.join_next().await {
-        let owner = owner.unwrap_or_else(|error| panic!("a client: {error}"));
+        let owner = owner.unwrap_or_else(|error| panic!("a workload client failed: {error}"));
         changes += owner.changes;
         wishes.extend(owner.wishes);
         missed.extend(owner.lost);
@@ -115,11 +115,11 @@ pub async fn run(lasts: Duration, agents: usize, fleet: usize) -> bool {
     missed.extend(met.err());
     let blamed = unknowns(&ensemble).await - blamed;
     println!(
-        "{faults} faults, {changes} changes of workloads, of which {} are there; {blamed} times Unknown",
+        "{faults} faults, {changes} workload changes, {} workloads remain; {blamed} transitions to Unknown",
         wishes.len()
     );
     if blamed > 0 {
-        missed.push("who was alive was called Unknown".to_owned());
+        missed.push("a healthy cluster turned Unknown".to_owned());
     }
 
     stage.send_replace(Stage::Over);
@@ -134,7 +134,8 @@ pub async fn run(lasts: Duration, agents: usize, fleet: usize) -> bool {
             .iter()
             .zip(&alone)
             .all(|(now, then)| *now <= then + SPARE_FILES);
-        let text = format!("{now:?} files are open with nobody there, and were {alone:?} at first");
+        let text =
+            format!("open files without clients: {now:?} at the end, {alone:?} at the start");
         are_closed.then(|| println!("{text}")).ok_or(text)
     });
     missed.extend(left.await.err());
@@ -144,7 +145,7 @@ pub async fn run(lasts: Duration, agents: usize, fleet: usize) -> bool {
     missed.is_empty()
 }
 
-/// Files that each replica has open.
+/// Counts the open files of each replica.
 fn files(ensemble: &mut Ensemble) -> Vec<usize> {
     let replicas = ensemble.replicas.iter_mut();
     let readings = replicas.filter_map(|replica| Reading::of(replica.process().pid()));
@@ -165,7 +166,7 @@ fn processes(ensemble: &mut Ensemble, members: &mut Members) -> Vec<(String, u32
     all
 }
 
-/// Agents without members.
+/// Starts `count` simulated agents without member clusters.
 fn populate(ensemble: &Ensemble, count: usize) -> (tokio::sync::watch::Sender<Stage>, JoinSet<()>) {
     let (stage, seen) = tokio::sync::watch::channel(Stage::Ramp);
     let fleet = Arc::new(Fleet {
@@ -189,7 +190,7 @@ fn populate(ensemble: &Ensemble, count: usize) -> (tokio::sync::watch::Sender<St
     (stage, tasks)
 }
 
-/// Clients that list and watch, of every replica and kind.
+/// Starts a list-and-watch client for every combination of replica and kind.
 fn watch(ensemble: &Ensemble) -> Vec<Mirror> {
     let paths = [
         deployments(),
@@ -208,15 +209,15 @@ fn watch(ensemble: &Ensemble) -> Vec<Mirror> {
 async fn forget(mut client: Client) {
     loop {
         sleep(FORGETS).await;
-        // Whatever is left goes the next time.
+        // If the request fails, the next one deletes the remaining Events.
         let _ = client
             .delete(&format!("/api/v1/namespaces/{NAMESPACE}/events"))
             .await;
     }
 }
 
-/// Lets a replica and a member of etcd break, one after the other, and mends them. The first replica is never killed: its
-/// memory is to be seen over all of the time.
+/// Injects one fault into a replica and one into an etcd member, and then recovers from both. The first replica is never
+/// killed, so that its memory can be observed over the whole run.
 async fn trouble(ensemble: &mut Ensemble) {
     let [replica, member] = [0, 1].map(|_| rand::random_range(0..SIZE));
     let of_replica = [

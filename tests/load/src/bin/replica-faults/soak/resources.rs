@@ -6,16 +6,16 @@ use evenkeel_tests::harness::process::resident;
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 
-/// Between two readings.
+/// Sampling interval.
 const PERIOD: Duration = Duration::from_secs(10);
-/// Readings from one line to the next: a minute.
+/// Number of samples between two printed lines, which makes one line per minute.
 const LINE: u32 = 6;
-/// Between the third quarter of a run and the last one, memory may grow by so much: a share, and megabytes.
+/// Allowed memory growth from the third quarter of a run to the last: a fraction, plus megabytes.
 const GROWTH: (f64, f64) = (0.05, 3.0);
-/// And by so many megabytes for each further connection: agents come and go with the faults.
+/// Additional megabytes allowed per additional connection, because faults move agents between replicas.
 const CONNECTION: f64 = 0.065;
 
-/// What a process has at a time.
+/// The resident memory and open files of a process at one time.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Reading {
     pub process: u32,
@@ -24,7 +24,7 @@ pub struct Reading {
 }
 
 impl Reading {
-    /// `None`: it is gone.
+    /// Samples a process. Returns `None` if it has exited.
     pub fn of(process: u32) -> Option<Self> {
         let files = std::fs::read_dir(format!("/proc/{process}/fd")).ok()?;
         Some(Self {
@@ -41,7 +41,7 @@ struct Series {
     readings: Vec<Reading>,
 }
 
-/// See the [module](self).
+/// Samples a set of processes periodically, until it is dropped.
 pub struct Vitals {
     all: Arc<Mutex<Vec<Series>>>,
     task: AbortHandle,
@@ -54,7 +54,7 @@ impl Drop for Vitals {
 }
 
 impl Vitals {
-    /// Begins to read these; [`follow`](Self::follow) tells of others that took their places.
+    /// Starts to sample `processes`. Call [`update_pids`](Self::update_pids) after any of them restarts.
     pub fn start(processes: Vec<(String, u32)>) -> Self {
         let series = processes.into_iter().map(|(name, process)| Series {
             name,
@@ -65,7 +65,7 @@ impl Vitals {
         let read = Arc::clone(&all);
         let task = tokio::spawn(async move {
             let mut ticks = tokio::time::interval(PERIOD);
-            println!("minutes: each process with its megabytes and open files");
+            println!("minute: process megabytes/open files, for each process");
             for count in 0_u32.. {
                 ticks.tick().await;
                 let mut all = read.lock();
@@ -83,14 +83,14 @@ impl Vitals {
         }
     }
 
-    /// These are the processes now, in the order of the start.
+    /// Updates the process IDs. `processes` must be in the same order as at the start.
     pub fn follow(&self, processes: &[(String, u32)]) {
         for (series, (_, process)) in self.all.lock().iter_mut().zip(processes) {
             series.process = *process;
         }
     }
 
-    /// Of everybody who lived through the second half: the medians of its two parts, and whether memory grew.
+    /// Returns, for each process that ran through the second half, the medians of its two quarters and whether memory grew.
     pub fn growth(&self) -> Vec<(String, [Reading; 2], bool)> {
         let all = self.all.lock();
         let grown = all.iter().filter_map(|series| {
@@ -108,7 +108,7 @@ fn line(all: &[Series]) -> String {
     let mut line = String::new();
     for series in all {
         if let Some(last) = series.readings.last() {
-            // Writing into a string does not fail.
+            // Writing to a String cannot fail.
             let _ = write!(
                 line,
                 " {} {:.1}/{}",
@@ -119,7 +119,7 @@ fn line(all: &[Series]) -> String {
     line
 }
 
-/// Medians of the last two quarters. `None`: it was another process meanwhile.
+/// Returns the medians of the last two quarters, or `None` if the process restarted during them.
 fn quarters(readings: &[Reading]) -> Option<[Reading; 2]> {
     let second = &readings[readings.len() / 2..];
     let process = second.last()?.process;
@@ -159,7 +159,7 @@ mod tests {
             ("none", vec![], None),
             ("one", vec![(1, 5.0)], None),
             (
-                "it warms up, and stays",
+                "warms up, then stable",
                 vec![
                     (1, 1.0),
                     (1, 9.0),
@@ -173,12 +173,12 @@ mod tests {
                 Some([21.0, 22.0]),
             ),
             (
-                "it was started again before",
+                "restarted in the first half",
                 vec![(1, 50.0), (2, 1.0), (2, 2.0), (2, 3.0)],
                 Some([2.0, 3.0]),
             ),
             (
-                "it was started again meanwhile",
+                "restarted in the second half",
                 vec![(1, 1.0), (1, 2.0), (1, 3.0), (2, 4.0)],
                 None,
             ),

@@ -1,4 +1,4 @@
-//! Workloads that come, change and go with their policies, each under one client, which knows what has to be there.
+//! Workload churn. Each client creates, updates and deletes its own workloads and policies, and tracks their desired state.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -14,14 +14,14 @@ use tokio_util::sync::CancellationToken;
 use super::client::Client;
 
 pub const NAMESPACE: &str = "soak";
-/// Workloads of one client.
+/// Number of workloads per client.
 const OWN: usize = 10;
-/// Between two changes of one client, in milliseconds.
+/// Pause between two changes of one client, in milliseconds.
 const PAUSE: std::ops::Range<u64> = 200..1_500;
-/// A deletion waits for nobody.
+/// Timeout for a deleted object to disappear. A deletion must not wait for any other component.
 const GOES: Duration = Duration::from_mins(1);
 
-/// Paths of the kinds in use.
+/// Returns the API path of the test's Deployments.
 pub fn deployments() -> String {
     format!("/apis/apps/v1/namespaces/{NAMESPACE}/deployments")
 }
@@ -30,17 +30,17 @@ pub fn policies() -> String {
     format!("/apis/policy.karmada.io/v1alpha1/namespaces/{NAMESPACE}/propagationpolicies")
 }
 
-/// What is to become of a workload.
+/// The desired state of a workload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wish {
     replicas: u64,
-    /// In each of these members.
+    /// The member clusters that the policy selects.
     members: Vec<String>,
-    /// Together, and not each.
+    /// Whether `replicas` is divided among the members, rather than duplicated in each.
     is_divided: bool,
 }
 
-/// By name, what is to be there.
+/// The workloads that must exist, by name.
 pub type Wishes = BTreeMap<String, Wish>;
 
 impl Wish {
@@ -90,7 +90,7 @@ impl Wish {
         })
     }
 
-    /// Over all members.
+    /// Returns the desired number of replicas over all members.
     fn total(&self) -> u64 {
         let times = if self.is_divided {
             1
@@ -100,7 +100,7 @@ impl Wish {
         self.replicas * times as u64
     }
 
-    /// Whether these copies, by member, are what was asked for.
+    /// Returns whether the replica counts per member match the desired state.
     fn is_met(&self, copies: &BTreeMap<&str, u64>) -> bool {
         let is_here = |member: &&str| self.members.iter().any(|wanted| wanted == member);
         copies.keys().all(is_here)
@@ -114,11 +114,11 @@ pub struct Owner {
     number: usize,
     members: Vec<String>,
     client: Client,
-    /// Looks whether others see what this one was told.
+    /// Checks, starting at another replica, that acknowledged writes are visible.
     witness: Client,
     pub wishes: Wishes,
     pub changes: usize,
-    /// What was acknowledged, and was not so.
+    /// Errors, including acknowledged writes that were not visible afterwards.
     pub lost: Vec<String>,
 }
 
@@ -135,7 +135,7 @@ impl Owner {
         }
     }
 
-    /// Changes one after the other. Ends between two changes.
+    /// Makes one random change after another until `stop` is cancelled. A change in progress is completed.
     pub async fn run(mut self, stop: CancellationToken) -> Self {
         while !stop.is_cancelled() {
             let name = format!("web-{}-{}", self.number, rand::random_range(0..OWN));
@@ -168,7 +168,7 @@ impl Owner {
             return Ok(());
         }
         Err(format!(
-            "{name}: {wish:?} was acknowledged, and this is there: {seen:?}"
+            "{name}: {wish:?} was acknowledged, but a read returned {seen:?}"
         ))
     }
 
@@ -181,7 +181,7 @@ impl Owner {
         for path in &paths {
             while let Some(left) = self.witness.get(path).await {
                 if Instant::now() > end {
-                    return Err(format!("it was deleted, and is there: {left}"));
+                    return Err(format!("a deleted object still exists: {left}"));
                 }
                 sleep(Duration::from_millis(100)).await;
             }
@@ -195,7 +195,7 @@ fn replicas_of(object: &Value) -> Option<(&str, u64)> {
     Some((name, object["spec"]["replicas"].as_u64()?))
 }
 
-/// Whether the control plane and every member have what is to be there, and nothing else.
+/// Checks that the control plane and every member have exactly the desired workloads.
 pub async fn are_met(
     ensemble: &Ensemble,
     members: &[&Target],
@@ -217,21 +217,23 @@ pub async fn are_met(
         }
     }
     if let Some(name) = templates.keys().find(|name| !wishes.contains_key(**name)) {
-        return Err(format!("{name} was deleted, and is there"));
+        return Err(format!("{name} was deleted, but still exists"));
     }
     if let Some((name, copies)) = copies.iter().find(|(name, _)| !wishes.contains_key(*name)) {
-        return Err(format!("{name} was deleted, and is in {copies:?}"));
+        return Err(format!("{name} was deleted, but still runs in {copies:?}"));
     }
     for (name, wish) in wishes {
         let template = templates.get(name.as_str());
         let template = template.ok_or_else(|| format!("{name} is lost"))?;
         let found = copies.get(name).cloned().unwrap_or_default();
         if !wish.is_met(&found) {
-            return Err(format!("{name} is to be {wish:?}, and is in {found:?}"));
+            return Err(format!("{name} should be {wish:?}, but runs in {found:?}"));
         }
         let ready = template["status"]["readyReplicas"].as_u64();
         if ready != Some(wish.total()) {
-            return Err(format!("{name} is {wish:?}, and says {ready:?} are ready"));
+            return Err(format!(
+                "{name} should be {wish:?}, but reports {ready:?} ready replicas"
+            ));
         }
     }
     Ok(())
