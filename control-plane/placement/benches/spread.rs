@@ -1,4 +1,4 @@
-//! What a decision costs: one pod, and batches at the size of a fleet.
+//! Benchmarks of topology spread: scheduling one pod, and placing batches of replicas at fleet scale.
 
 use std::hint::black_box;
 
@@ -149,7 +149,7 @@ fn batches(c: &mut Criterion) {
     }
 }
 
-/// Everything that a workload costs, once the fleet is made ready.
+/// Measures the whole cost of placing a workload on a `NodeSet` that is built once.
 fn workloads(c: &mut Criterion) {
     let mut group = c.benchmark_group("1000 workloads x 100 replicas over 1000 x 3 cells");
     group.sample_size(10);

@@ -1,4 +1,4 @@
-//! Whether a cluster is among those that a placement names.
+//! Cluster affinity: matches a cluster against a placement's `clusterAffinity`.
 
 use evenkeel_shared::placement::{ClusterAffinity, FieldSelector};
 
@@ -7,7 +7,7 @@ use crate::{
     selector::{self, is_well_formed, requirement},
 };
 
-/// Whether a cluster matches: exclusion first, then everything that is given must hold; an empty affinity takes all.
+/// Returns whether a cluster is not excluded and satisfies every field that is set. An empty affinity matches all clusters.
 pub fn matches(affinity: &ClusterAffinity, cluster: &ClusterView) -> bool {
     !affinity.exclude.contains(&cluster.name)
         && affinity
@@ -38,7 +38,7 @@ fn matches_fields(fields: &FieldSelector, cluster: &ClusterView) -> bool {
     })
 }
 
-/// A cluster may lie in several zones: `In` is any overlap, `NotIn` none.
+/// Matches a cluster that may span several zones: `In` requires any overlap, `NotIn` requires none.
 fn matches_zones(operator: &str, values: &[String], zones: &[String]) -> bool {
     let overlap = || zones.iter().any(|zone| values.contains(zone));
     match operator {

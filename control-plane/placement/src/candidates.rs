@@ -1,4 +1,4 @@
-//! Which clusters may get a workload, and why the others may not.
+//! The filter stage of scheduling: finds the clusters that are eligible for a workload, and why the others are not.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -14,42 +14,42 @@ use crate::{
     reservations::Others,
 };
 
-/// What is to be placed.
+/// The workload to schedule, reduced to the fields that the filters read.
 #[derive(Clone, Copy, Debug)]
 pub struct Workload<'a> {
-    /// `group/version` of the template.
+    /// The `apiVersion` of the resource template.
     pub api_version: &'a str,
-    /// Its kind.
+    /// The kind of the resource template.
     pub kind: &'a str,
-    /// The clusters that have it now.
+    /// The clusters that the workload is currently scheduled to.
     pub current: &'a [String],
-    /// The clusters that it is being evicted from.
+    /// The clusters that the workload is being evicted from.
     pub leaving: &'a [String],
-    /// Those that it wants to be near to, or away from.
+    /// The clusters of other workloads in its affinity and anti-affinity groups.
     pub others: Option<&'a Others>,
 }
 
-/// Why a cluster may not get it.
+/// The reason why a cluster is not eligible for a workload.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rejection {
-    /// The affinity leaves it out.
+    /// The cluster does not match the cluster affinity.
     Affinity,
-    /// A taint is not tolerated: key and effect as `key=value:effect`.
+    /// The cluster has an untolerated taint, given as `key=value:effect`.
     Taint(String),
-    /// It does not serve the kind.
+    /// The cluster does not serve the workload's kind.
     Api,
-    /// The workload is being evicted from it.
+    /// The workload is being evicted from the cluster.
     Leaving,
-    /// Not all workloads are there that it wants to be together with.
+    /// The cluster does not run all other workloads of the workload's affinity group.
     NotNear,
-    /// There is a workload that it wants to be apart from.
+    /// The cluster runs another workload of the workload's anti-affinity group.
     NotAway,
-    /// It is being deleted.
+    /// The cluster is being deleted.
     Terminating,
 }
 
 impl Rejection {
-    /// In words, behind a number of clusters.
+    /// Returns the message for this reason. It starts with `cluster(s)`, so that a count can precede it.
     pub fn text(&self) -> String {
         match self {
             Self::Affinity => {
@@ -58,11 +58,11 @@ impl Rejection {
             Self::Taint(taint) => format!("cluster(s) had untolerated taint {{{taint}}}"),
             Self::Api => "cluster(s) did not have the API resource".into(),
             Self::NotNear => {
-                "cluster(s) did not have the workloads of its affinity group (workloadAffinity)"
+                "cluster(s) did not run every workload of the same affinity group (workloadAffinity)"
                     .into()
             }
             Self::NotAway => {
-                "cluster(s) had a workload of its anti-affinity group (workloadAffinity)".into()
+                "cluster(s) already had a workload of the same anti-affinity group (workloadAffinity)".into()
             }
             Self::Leaving => "cluster(s) is in the process of eviction".into(),
             Self::Terminating => "cluster(s) is being deleted".into(),
@@ -70,11 +70,11 @@ impl Rejection {
     }
 }
 
-/// A workload, and what is looked at for every cluster of a large fleet.
+/// A workload together with the lookups that are reused for every cluster of the fleet.
 struct Known<'a> {
     workload: Workload<'a>,
     current: HashSet<&'a str>,
-    /// Whether its kind is in a list of what is served: most clusters share one.
+    /// The last API list checked, and whether it contains the workload's kind. Most clusters share one list.
     served: Option<(&'a Arc<Apis>, bool)>,
 }
 
@@ -99,10 +99,10 @@ impl<'a> Known<'a> {
     }
 }
 
-/// Whether one cluster may get a workload.
+/// Checks whether one cluster is eligible for a workload.
 ///
-/// A cluster that has it already keeps it in spite of taints (failover is what moves it) and of an API list that is
-/// not known to be whole, and wherever other workloads go; not in spite of the affinity, or of its own deletion.
+/// A cluster that already has the workload stays eligible despite taints (failover handles those), an API list that may be
+/// incomplete, and workload affinity. It is still rejected if it does not match the cluster affinity or is being deleted.
 pub fn admit(
     workload: Workload<'_>,
     affinity: Option<&ClusterAffinity>,
@@ -157,8 +157,8 @@ fn judge<'a>(
     Ok(())
 }
 
-/// All clusters that may get it, in the order given, each with the first of the tiers whose affinity takes it; and how
-/// often each reason kept one out. `rejects` is told of each of these.
+/// Returns the eligible clusters in input order, each with the index of the first tier whose affinity matches it, and the
+/// number of clusters rejected for each reason. Calls `rejects` for every rejected cluster.
 pub fn candidates<'a>(
     workload: Workload<'a>,
     tiers: &[Option<&ClusterAffinity>],
@@ -191,7 +191,7 @@ pub fn candidates<'a>(
     (fit, rejected)
 }
 
-/// Why nothing fits, in one line: `0/3 clusters are available: 2 cluster(s) …, 1 cluster(s) ….`
+/// Formats the message for a workload that fits no cluster: `0/3 clusters are available: 2 cluster(s) …, 1 cluster(s) ….`
 pub fn explain(rejected: &BTreeMap<Rejection, usize>) -> String {
     let total = rejected.values().sum::<usize>();
     if total == 0 {
@@ -200,7 +200,7 @@ pub fn explain(rejected: &BTreeMap<Rejection, usize>) -> String {
     format!("0/{total} clusters are available: {}.", reasons(rejected))
 }
 
-/// `2 cluster(s) …, 1 cluster(s) …`
+/// Formats rejection counts as `2 cluster(s) …, 1 cluster(s) …`.
 pub fn reasons(rejected: &BTreeMap<Rejection, usize>) -> String {
     rejected
         .iter()

@@ -1,4 +1,4 @@
-//! Which policy claims a template.
+//! Policy matching: decides which propagation policy claims a resource template, including preemption.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -6,35 +6,35 @@ use evenkeel_shared::policy::{PreemptionBehavior, PropagationSpec, ResourceSelec
 
 use crate::selector;
 
-/// A template, reduced to what selectors look at.
+/// A resource template, reduced to the fields that resource selectors read.
 #[derive(Clone, Copy, Debug)]
 pub struct Template<'a> {
-    /// `group/version`.
+    /// The template's `apiVersion`.
     pub api_version: &'a str,
-    /// The kind.
+    /// The template's kind.
     pub kind: &'a str,
-    /// Empty for a cluster-scoped one.
+    /// The template's namespace; empty if it is cluster-scoped.
     pub namespace: &'a str,
-    /// The name.
+    /// The template's name.
     pub name: &'a str,
-    /// The labels.
+    /// The template's labels.
     pub labels: &'a BTreeMap<String, String>,
 }
 
-/// A policy that could claim it.
+/// A PropagationPolicy or ClusterPropagationPolicy that may claim a template.
 #[derive(Clone, Copy, Debug)]
 pub struct Contender<'a> {
-    /// Empty for a cluster-wide policy.
+    /// The policy's namespace; empty for a ClusterPropagationPolicy.
     pub namespace: &'a str,
-    /// The name.
+    /// The policy's name.
     pub name: &'a str,
-    /// Its spec.
+    /// The policy's spec.
     pub spec: &'a PropagationSpec,
-    /// A policy that is being deleted claims nothing.
+    /// Whether the policy is being deleted, in which case it claims nothing.
     pub terminating: bool,
 }
 
-/// Groups whose objects are never templates: what the fleet itself is made of, and what belongs to this server.
+/// API groups that are never propagated, because their objects describe the fleet or belong to the control plane.
 const OWN_GROUPS: &[&str] = &[
     "apps.karmada.io",
     "cluster.karmada.io",
@@ -49,10 +49,10 @@ const OWN_GROUPS: &[&str] = &[
     "multicluster.x-k8s.io",
 ];
 
-/// Kinds of the core group that are not templates either. Namespaces follow what is placed in them.
+/// Core kinds that are never resource templates. A namespace is propagated automatically with the objects in it.
 const OWN_CORE_KINDS: &[&str] = &["Event", "Node", "Namespace"];
 
-/// Whether objects of a kind can be templates.
+/// Returns whether objects of a kind can be resource templates.
 pub fn is_template_kind(group: &str, kind: &str) -> bool {
     if group.is_empty() {
         return !OWN_CORE_KINDS.contains(&kind);
@@ -60,14 +60,14 @@ pub fn is_template_kind(group: &str, kind: &str) -> bool {
     !OWN_GROUPS.contains(&group) && !group.ends_with(".evenkeel.io")
 }
 
-/// How closely a policy names a template; what is named closer wins among equal priorities.
+/// How specifically a policy selects a template. The most specific policy wins among equal explicit priorities.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Closeness {
-    /// Everything of the kind.
+    /// The policy selects all objects of the kind.
     All,
-    /// By labels.
+    /// The policy selects the template by labels.
     Labels,
-    /// By name.
+    /// The policy selects the template by name.
     Name,
 }
 
@@ -75,8 +75,8 @@ fn group(api_version: &str) -> &str {
     api_version.split_once('/').unwrap_or_default().0
 }
 
-/// How closely one selector names a template. With a name given, its label selector is not looked at. The version of its
-/// `apiVersion` is not looked at either, because all versions of a kind serve the same objects.
+/// Returns the implicit priority with which a selector matches a template, if it does. The label selector is ignored if a
+/// name is set. The version in `apiVersion` is always ignored, because all versions of a kind serve the same objects.
 pub fn selects(selector: &ResourceSelector, template: Template<'_>) -> Option<Closeness> {
     if group(&selector.api_version) != group(template.api_version)
         || selector.kind != template.kind
@@ -93,7 +93,7 @@ pub fn selects(selector: &ResourceSelector, template: Template<'_>) -> Option<Cl
     }
 }
 
-/// How closely a policy names a template: by the closest of its selectors.
+/// Returns the highest implicit priority among the policy's selectors that match the template.
 pub fn closeness(spec: &PropagationSpec, template: Template<'_>) -> Option<Closeness> {
     spec.resource_selectors
         .iter()
@@ -101,12 +101,12 @@ pub fn closeness(spec: &PropagationSpec, template: Template<'_>) -> Option<Close
         .max()
 }
 
-/// The policy that claims a template, among those of its namespace and the cluster-wide ones:
+/// Returns the policy that claims a template. Matching policies are ranked by these rules, in order:
 ///
-/// 1. those of the namespace before the cluster-wide ones;
-/// 2. the higher explicit priority;
-/// 3. what names it closer;
-/// 4. the smaller name.
+/// 1. a policy in the template's namespace beats a cluster-wide one;
+/// 2. the higher explicit priority wins;
+/// 3. the higher implicit priority wins;
+/// 4. the name that sorts first wins.
 pub fn claim<'a>(
     template: Template<'_>,
     policies: impl IntoIterator<Item = Contender<'a>>,
@@ -127,13 +127,13 @@ pub fn claim<'a>(
         .map(|(_, policy)| policy)
 }
 
-/// The policy that claims a template which `holder` (namespace and name) claims already. That one keeps it for as long as
-/// it names it, whatever else comes, unless a policy with `preemption: Always` names it too that
+/// Returns the policy for a template that `holder` (namespace and name) already claims. The holder keeps the template as
+/// long as it selects it, unless another matching policy has `preemption: Always` and either
 ///
-/// 1. is of the template's namespace, while the holder is cluster-wide; or
-/// 2. is of the holder's kind and has a higher explicit priority.
+/// 1. is in the template's namespace while the holder is cluster-wide, or
+/// 2. is of the same kind as the holder and has a higher explicit priority.
 ///
-/// Among several of these it is as in [`claim`].
+/// Several preempting policies are ranked as in [`claim`].
 pub fn reclaim<'a>(
     template: Template<'_>,
     policies: impl IntoIterator<Item = Contender<'a>>,
@@ -189,26 +189,36 @@ mod tests {
             preemption: always.then_some(PreemptionBehavior::Always),
             ..PropagationSpec::default()
         };
-        // Beside a holder of priority 5 in "shop" and one in no namespace, both named "old": what a policy "new" gets.
+        // Columns: case, the holder "old" (priority 5), the policy "new" (namespace, priority, preempts), the winner.
         let table: [Row<'_>; 8] = [
             ("lower", ("shop", "old"), ("shop", 4, true), "old"),
             ("equal", ("shop", "old"), ("shop", 5, true), "old"),
             ("higher, never", ("shop", "old"), ("shop", 9, false), "old"),
             ("higher, always", ("shop", "old"), ("shop", 6, true), "new"),
             (
-                "wide over the namespace's",
+                "cluster-wide against namespaced",
                 ("shop", "old"),
                 ("", 9, true),
                 "old",
             ),
-            ("wide over wide", ("", "old"), ("", 6, true), "new"),
             (
-                "the namespace's over wide",
+                "cluster-wide against cluster-wide",
+                ("", "old"),
+                ("", 6, true),
+                "new",
+            ),
+            (
+                "namespaced against cluster-wide",
                 ("", "old"),
                 ("shop", 0, true),
                 "new",
             ),
-            ("never over wide", ("", "old"), ("shop", 9, false), "old"),
+            (
+                "no preemption against cluster-wide",
+                ("", "old"),
+                ("shop", 9, false),
+                "old",
+            ),
         ];
         for (name, holder, (namespace, priority, always), expected) in table {
             let old = selecting("web", 5, false);
@@ -225,14 +235,18 @@ mod tests {
             ];
             let chosen = reclaim(template, policies, holder).map(|policy| policy.name);
             assert_eq!(chosen, Some(expected), "{name}");
-            // One that does not name it any more holds nothing.
+            // A holder that stops selecting the template loses its claim.
             let gone = selecting("other", 9, true);
             let policies = [
                 contender(holder.0, holder.1, &gone),
                 contender(namespace, "new", &new),
             ];
             let chosen = reclaim(template, policies, holder).map(|policy| policy.name);
-            assert_eq!(chosen, Some("new"), "{name}: the holder names it no more");
+            assert_eq!(
+                chosen,
+                Some("new"),
+                "{name}: the holder stopped selecting the template"
+            );
         }
     }
 }

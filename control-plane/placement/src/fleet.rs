@@ -1,4 +1,4 @@
-//! What placement knows of a cluster.
+//! The scheduler's view of a member cluster.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,27 +20,27 @@ use crate::{
     topology::Topology,
 };
 
-/// The kinds that a cluster serves, as `(group/version, Kind)`. Clusters of one make share one set.
+/// The kinds that a cluster serves, as `(group/version, Kind)`. Clusters with the same APIs share one set.
 pub type Apis = BTreeSet<(String, String)>;
 
-/// What a cluster reports of its room, reduced to what decides: a large fleet holds one for each of its clusters.
+/// A cluster's resource summary, reduced to the fields that scheduling reads, because one is kept for every cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Resources {
-    /// Node sizes that its nodes are reported by. Most clusters of a fleet have the same, and can share them.
+    /// The cluster's resource models. Most clusters of a fleet have the same list and can share it.
     pub models: Arc<[ResourceModel]>,
-    /// What is allocatable and neither allocated nor about to be, over all nodes, by name: thousandths of a CPU, and
-    /// units of everything else.
+    /// Allocatable minus allocated and allocating resources, summed over all nodes. The unit is millicores for CPU and
+    /// whole units for everything else.
     pub(crate) free: Amounts,
-    /// What pods need that are on no node yet, in the same units; mostly nothing.
+    /// The requests of pods that are not bound to a node yet, in the same units; usually empty.
     pub(crate) pending: Amounts,
-    /// How many more pods its nodes take.
+    /// The number of free pod slots.
     pub(crate) pods: i64,
-    /// Its nodes by size.
+    /// The number of nodes in each resource model grade.
     pub(crate) nodes: Box<[AllocatableModeling]>,
 }
 
 impl Resources {
-    /// The room of a cluster with these node sizes that reports these sums.
+    /// Computes free capacity from a cluster's resource models and resource summary.
     pub fn new(models: Arc<[ResourceModel]>, summary: &ResourceSummary) -> Self {
         let used = [&summary.allocated, &summary.allocating];
         let free = summary.allocatable.iter().map(|(name, &amount)| {
@@ -65,7 +65,7 @@ impl Resources {
         }
     }
 
-    /// `None` when it reports none.
+    /// Returns the capacity of a cluster, or `None` if it has no resource summary.
     pub fn of(cluster: &Cluster) -> Option<Self> {
         let summary = cluster.status.as_ref()?.resource_summary.as_ref()?;
         let models = cluster.spec.resource_models.as_slice().into();
@@ -73,38 +73,38 @@ impl Resources {
     }
 }
 
-/// One cluster, reduced to what decides.
+/// A cluster, reduced to the fields that scheduling reads.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClusterView {
-    /// Its name.
+    /// The cluster's name.
     pub name: String,
-    /// Its labels.
+    /// The cluster's labels.
     pub labels: BTreeMap<String, String>,
-    /// Its provider; empty when not given.
+    /// The cluster's provider; empty if not set.
     pub provider: String,
-    /// Its region; empty when not given.
+    /// The cluster's region; empty if not set.
     pub region: String,
-    /// Its zones.
+    /// The cluster's zones.
     pub zones: Vec<String>,
-    /// Its taints, those that its Ready condition implies included.
+    /// The cluster's taints, including those implied by its Ready condition.
     pub taints: Vec<Taint>,
-    /// Its Ready condition is True.
+    /// Whether the Ready condition is True.
     pub ready: bool,
-    /// It is being deleted.
+    /// Whether the cluster is being deleted.
     pub terminating: bool,
-    /// What it serves.
+    /// The kinds that the cluster serves.
     pub apis: Arc<Apis>,
-    /// `apis` is known to be the whole list.
+    /// Whether `apis` is known to be complete.
     pub apis_complete: bool,
-    /// Its room; `None` when it reports none.
+    /// The cluster's capacity; `None` if it has no resource summary.
     pub resources: Option<Arc<Resources>>,
-    /// Its nodes; `None` when nobody reports them.
+    /// The cluster's node topology; `None` if it is not reported.
     pub topology: Option<Arc<Topology>>,
 }
 
 impl ClusterView {
-    /// What placement needs of a cluster, its nodes aside. The taints that its condition implies count from the moment of the condition,
-    /// whether or not they are on the object already.
+    /// Builds the view of a cluster, without its topology. Taints implied by the Ready condition take effect with the
+    /// condition, even if they have not been written to the Cluster object yet.
     pub fn of(cluster: &Cluster) -> Self {
         let mut taints = cluster.spec.taints.clone();
         let ready = cluster
@@ -144,7 +144,7 @@ impl ClusterView {
         }
     }
 
-    /// Whether two are the same but for their room, which changes all the time and moves nothing that has a place.
+    /// Returns whether two views are equal except for capacity, which changes constantly and never moves placed replicas.
     pub fn is_alike(&self, other: &Self) -> bool {
         let Self {
             name,
@@ -176,17 +176,17 @@ impl ClusterView {
             }
     }
 
-    /// Whether it serves a kind.
+    /// Returns whether the cluster serves a kind.
     pub fn serves(&self, api_version: &str, kind: &str) -> bool {
         self.apis
             .contains(&(api_version.to_owned(), kind.to_owned()))
     }
 }
 
-/// Brings what a decision reads of each cluster into the processor's caches.
+/// Loads the fields that a decision reads from each cluster into the CPU caches.
 ///
-/// Clusters lie all over the heap, and a decision that comes upon them one by one spends most of its time waiting for memory.
-/// Here nothing depends on what was read before, so that many of them are on their way at once.
+/// Clusters are scattered over the heap, so a decision that visits them one by one mostly waits for memory. The loads here
+/// are independent of each other, which lets the CPU overlap them.
 pub fn prefetch(fleet: &[Arc<ClusterView>]) {
     for cluster in fleet {
         black_box((
@@ -205,8 +205,8 @@ pub fn prefetch(fleet: &[Arc<ClusterView>]) {
     }
 }
 
-/// The taints that follow from the Ready condition, each with whether it has to be there: False or no condition is
-/// not ready, Unknown is unreachable, True is neither.
+/// Returns the two taint keys that depend on the Ready condition, each with whether it must be present. False or a missing
+/// condition means not-ready, Unknown means unreachable, and True means neither.
 pub fn implied_taints(ready: Option<&str>) -> [(&'static str, bool); 2] {
     let (not_ready, unreachable) = match ready {
         Some("True") => (false, false),

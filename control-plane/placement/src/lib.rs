@@ -1,20 +1,20 @@
-//! Which clusters run what, and how many of each.
+//! The multi-cluster scheduler: decides which clusters run a workload, and how many replicas each.
 //!
-//! Pure: no async, no I/O, no clock. Each stage is a function of plain data, with its own reasons.
+//! The crate is pure: no async, no I/O and no clock. Each stage is a function of plain data that reports its reasons.
 //!
 //! - [`selector`]: label selectors
-//! - [`claim`]: which policy claims a template
-//! - [`fleet`]: what placement knows of a cluster
-//! - [`topology`]: what it knows of a cluster's nodes
-//! - [`affinity`]: whether a cluster is among those that a placement names
-//! - [`candidates`]: which clusters may get a workload, and why the others may not
-//! - [`capacity`]: how many replicas a cluster has room for
-//! - [`reservations`]: what other workloads hold and no report shows
-//! - [`unsupported`]: what a policy may ask for that would do nothing
-//! - [`decision`]: which clusters get it
-//! - [`cluster_spread`]: how many clusters and groups of clusters, and which
-//! - [`division`]: how many replicas each of them gets
-//! - [`topology_spread`]: topology spread constraints, over nodes or cells
+//! - [`claim`]: which policy claims a resource template
+//! - [`fleet`]: the scheduler's view of a cluster
+//! - [`topology`]: a cluster's nodes, grouped into cells of similar nodes
+//! - [`affinity`]: cluster affinity
+//! - [`candidates`]: the filter stage, which finds the eligible clusters
+//! - [`capacity`]: how many more replicas fit in a cluster
+//! - [`reservations`]: capacity reserved for other workloads, and workload affinity groups
+//! - [`unsupported`]: admission errors and warnings for policy fields that would have no effect
+//! - [`decision`]: the entry point, which combines the stages
+//! - [`cluster_spread`]: Karmada's `spreadConstraints`
+//! - [`division`]: replica division among the selected clusters
+//! - [`topology_spread`]: Kubernetes' topology spread constraints, over nodes or cells
 #![deny(missing_docs)]
 
 pub mod affinity;

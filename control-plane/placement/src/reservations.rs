@@ -1,12 +1,12 @@
-//! What workloads hold of the fleet that cannot be seen in it: room that was given away and is in no report yet, and the
-//! clusters of groups that want to be together or apart.
+//! Scheduler state that cluster status does not show: capacity reserved for replicas that are scheduled but not yet in a
+//! resource summary (like kube-scheduler's assumed pods), and the clusters of workload affinity and anti-affinity groups.
 //!
-//! Replicas take room beside what their cluster reports
+//! Replicas reserve capacity in addition to the usage that their cluster reports:
 //!
-//! 1. from the decision on, until the cluster's agent has seen them, and
-//! 2. from then until it reports its room again, or for as long as a report may take ([`REPORTED`]): a report that comes right
-//!    after that may be older ([`OLDER`]);
-//! 3. but no longer than [`LONGEST`]: what was never made takes nothing.
+//! 1. from the scheduling decision until the cluster's agent has observed them;
+//! 2. from then until the next resource summary, or at most [`REPORT_DELAY_SECONDS`]. A summary that arrives within
+//!    [`STALE_REPORT_SECONDS`] does not count, because it may predate the observation;
+//! 3. never for longer than [`RESERVATION_TTL_SECONDS`], so that replicas that are never created do not block capacity.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -18,67 +18,67 @@ use evenkeel_shared::binding::{ReplicaRequirements, WorkloadAffinityGroups};
 
 use crate::capacity::{Replica, Taken};
 
-/// Seconds after which what an agent has seen is in its report, whether or not that changed.
+/// The time after which observed replicas are assumed to be in the resource summary, even if it has not changed.
 pub const REPORTED: i64 = 15;
-/// Seconds within which a report may come that was made before the agent saw the replicas of which it told earlier.
+/// The time after an agent observes replicas during which a new resource summary may still not include them.
 pub const OLDER: i64 = 2;
-/// Seconds after which replicas that nobody has seen are given up.
+/// The time after which a reservation expires, even if the replicas were never observed.
 pub const LONGEST: i64 = 600;
 
-/// What every decision looks up for every cluster.
+/// A map by cluster name. It uses a fast hasher because every decision looks up every cluster.
 pub type ByCluster<T> = HashMap<Arc<str>, T, foldhash::fast::RandomState>;
 
-/// What other workloads mean for one that is to be placed.
+/// The effect of all other workloads on the one being scheduled.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Others {
-    /// Room that was given to them and is in no report yet, by cluster.
+    /// The capacity reserved for other workloads, by cluster.
     pub taken: Arc<ByCluster<Taken>>,
-    /// The workload's own replicas that were seen and are in no report yet, by cluster.
+    /// This workload's replicas that agents have observed but that are not in a resource summary yet, by cluster.
     pub unreported: BTreeMap<Arc<str>, i64>,
-    /// The clusters that all workloads have that it wants to be together with. `None`: there are none.
+    /// The clusters that run every other scheduled workload of its affinity group; `None` if there is no such workload.
     pub near: Option<BTreeSet<Arc<str>>>,
-    /// The clusters of those that it wants to be apart from.
+    /// The clusters that run another workload of its anti-affinity group.
     pub away: BTreeSet<Arc<str>>,
 }
 
-/// Replicas of a workload in one cluster.
+/// The replicas of a workload in one cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Copy<'a> {
-    /// The cluster.
+    /// The cluster's name.
     pub cluster: &'a str,
-    /// Those that it was given.
+    /// The replicas assigned to the cluster.
     pub replicas: i64,
-    /// Those that its agent has seen.
+    /// The replicas that the cluster's agent has observed.
     pub seen: i64,
 }
 
-/// A workload as its binding has it.
+/// A workload's current placement, as recorded in its binding.
 #[derive(Clone, Copy, Debug)]
 pub struct Holding<'a> {
-    /// Its namespace; groups are of one.
+    /// The workload's namespace, which scopes its affinity groups.
     pub namespace: &'a str,
-    /// The groups that it belongs to.
+    /// The affinity and anti-affinity groups that the workload belongs to.
     pub groups: Option<&'a WorkloadAffinityGroups>,
-    /// What one replica needs.
+    /// The requirements of one replica.
     pub requirements: Option<&'a ReplicaRequirements>,
-    /// Where it is.
+    /// The workload's replicas in each target cluster.
     pub copies: &'a [Copy<'a>],
 }
 
-/// Replicas in a cluster that are not all in its report.
+/// A workload's replicas in one cluster, not all of which are in the cluster's resource summary yet.
 #[derive(Clone, Debug)]
 struct Share {
     replicas: i64,
-    /// Those that are in the report.
+    /// The replicas that the resource summary includes.
     counted: i64,
-    /// Those that the agent has seen, and since when.
+    /// The replicas that the agent has observed. `observed_at` is when that number last changed.
     seen: i64,
     since: i64,
     begun: i64,
 }
 
 impl Share {
-    /// Whether what was seen is in the report by now. `reported`: when that changed last.
+    /// Releases replicas that the summary includes by now, or all on expiry. `reported` is when the summary last changed.
     fn settle(&mut self, now: i64, reported: Option<i64>) {
         let is_new = reported.is_some_and(|reported| reported - self.since >= OLDER);
         if self.seen < self.counted || is_new || now - self.since >= REPORTED {
@@ -94,7 +94,7 @@ impl Share {
     }
 }
 
-/// A group of workloads: its namespace, its name, and whether they want to be apart.
+/// A group of workloads: its namespace, its name, and whether it is an anti-affinity group.
 type Group = (Box<str>, Box<str>, bool);
 
 fn groups(namespace: &str, groups: Option<&WorkloadAffinityGroups>) -> Vec<Group> {
@@ -111,21 +111,21 @@ fn groups(namespace: &str, groups: Option<&WorkloadAffinityGroups>) -> Vec<Group
         .collect()
 }
 
-/// What is remembered of one workload.
+/// The reservations and group memberships of one workload.
 #[derive(Clone, Debug, Default)]
 pub struct Held {
     requirements: Option<ReplicaRequirements>,
     shares: BTreeMap<Arc<str>, Share>,
     groups: Vec<Group>,
-    /// Where it is, if it belongs to a group.
+    /// The workload's target clusters; tracked only if it belongs to a group.
     clusters: BTreeSet<Arc<str>>,
 }
 
-/// All workloads by their keys. What it holds follows from the bindings, their status and the clusters' reports.
+/// The reservations of all workloads, by key. The state is derived from bindings, their status and resource summaries.
 #[derive(Debug)]
 pub struct Occupancy<K> {
     held: HashMap<K, Held>,
-    /// The sums of all shares.
+    /// The sum of all reservations, by cluster.
     taken: Arc<ByCluster<Taken>>,
     members: HashMap<Group, BTreeSet<K>>,
     settled: i64,
@@ -145,7 +145,7 @@ impl<K> Default for Occupancy<K> {
 }
 
 impl<K: Clone + Eq + Hash + Ord> Occupancy<K> {
-    /// What the others mean for a workload, as it stands or as it is wanted.
+    /// Returns the effect of all other workloads on the one at `key`, which stays in the tracker.
     pub fn others_of(
         &mut self,
         key: &K,
@@ -154,12 +154,12 @@ impl<K: Clone + Eq + Hash + Ord> Occupancy<K> {
     ) -> Others {
         let held = self.withdraw(key);
         let others = self.others(&held, namespace, wanted);
-        // The sums are shared with the answer for as long as it is held: they are copied here.
+        // `others` shares the sums, so this insertion copies them on write.
         self.insert(key, held);
         others
     }
 
-    /// Takes a workload out: what is left are the others.
+    /// Removes a workload and returns its entry, so that only the other workloads remain.
     pub fn withdraw(&mut self, key: &K) -> Held {
         let Some(held) = self.held.remove(key) else {
             return Held::default();
@@ -179,7 +179,7 @@ impl<K: Clone + Eq + Hash + Ord> Occupancy<K> {
         held
     }
 
-    /// What those that are in mean for a workload that was taken out, or is not in yet.
+    /// Returns the effect of the tracked workloads on one that was withdrawn or has not been added yet.
     pub fn others(
         &self,
         held: &Held,
@@ -215,17 +215,17 @@ impl<K: Clone + Eq + Hash + Ord> Occupancy<K> {
         others
     }
 
-    /// Whether anything is remembered of a workload.
+    /// Returns whether a workload has a reservation or belongs to a group.
     pub fn remembers(&self, key: &K) -> bool {
         self.held.contains_key(key)
     }
 
-    /// Grows whenever room that was given away is there again before a report shows it.
+    /// Returns a counter that increases whenever reserved capacity is released.
     pub fn freed(&self) -> u64 {
         self.freed
     }
 
-    /// Takes a workload out that is gone. Returns the members of its groups, who have to look again.
+    /// Removes a deleted workload. Returns the other members of its groups, which must be rescheduled.
     pub fn remove(&mut self, key: &K) -> Vec<K> {
         let held = self.withdraw(key);
         self.freed += u64::from(!held.shares.is_empty());
@@ -237,8 +237,8 @@ impl<K: Clone + Eq + Hash + Ord> Occupancy<K> {
         members.into_iter().cloned().collect()
     }
 
-    /// Puts a workload in, or back in, as it is now. Returns the members of its groups if they have to look again,
-    /// because it is elsewhere than it was.
+    /// Adds a workload with its current placement; `before` is its withdrawn entry. If its clusters or groups changed,
+    /// returns the other members of its groups, which must be rescheduled.
     pub fn put(&mut self, key: &K, before: Held, holding: &Holding<'_>, now: i64) -> Vec<K> {
         let Held {
             mut shares,
@@ -284,7 +284,7 @@ impl<K: Clone + Eq + Hash + Ord> Occupancy<K> {
                 held.shares.insert(cluster, share);
             }
         }
-        // What is left of them is where it no longer goes.
+        // Any remaining reservations are in clusters that the workload has left.
         self.freed += u64::from(is_less || !shares.is_empty());
         let moved = held.clusters != was || held.groups != had;
         let mut concerned = BTreeSet::new();
@@ -310,8 +310,8 @@ impl<K: Clone + Eq + Hash + Ord> Occupancy<K> {
         }
     }
 
-    /// Lets go of what the clusters' reports have in them by now; at most once a second. Whether anything is left that
-    /// will be let go in a while. `reported` says when a cluster's report changed last.
+    /// Releases reservations that have expired or that resource summaries now include, at most once per second. Returns
+    /// whether any reservation remains. `reported` returns the time at which a cluster's summary last changed.
     pub fn settle(&mut self, now: i64, reported: impl Fn(&str) -> Option<i64>) -> bool {
         if now == self.settled {
             return !self.taken.is_empty();
@@ -322,7 +322,7 @@ impl<K: Clone + Eq + Hash + Ord> Occupancy<K> {
             let requirements = held.requirements.as_ref();
             held.shares.retain(|cluster, share| {
                 let before = share.counted;
-                // A report can tell nothing new of replicas that nobody has seen.
+                // The summary matters only if some observed replicas are not counted yet.
                 let reported = (share.seen != before).then(|| reported(cluster));
                 share.settle(now, reported.flatten());
                 if share.counted != before {
@@ -340,7 +340,7 @@ impl<K: Clone + Eq + Hash + Ord> Occupancy<K> {
         !self.taken.is_empty()
     }
 
-    /// Adds replicas to what is taken in a cluster, or removes them.
+    /// Adds replicas to a cluster's reserved capacity, or releases them if the count is negative.
     fn count(&mut self, cluster: &Arc<str>, replica: &Replica<'_>, replicas: i64) {
         let all = Arc::make_mut(&mut self.taken);
         let taken = all.entry(Arc::clone(cluster)).or_default();
@@ -413,15 +413,19 @@ mod tests {
         assert_eq!(world.settle(1), 6);
         assert_eq!(pods(&world.occupancy, "b"), 1);
         world.put(1, 2, &[("a", 4, 4)]);
-        assert_eq!(world.settle(3), 6, "seen, and not reported");
+        assert_eq!(world.settle(3), 6, "observed, but not in the summary");
         world.reported = Some(3);
-        assert_eq!(world.settle(4), 6, "the report may be from before");
+        assert_eq!(world.settle(4), 6, "the summary may be stale");
         world.reported = Some(5);
-        assert_eq!(world.settle(5), 2, "a report has come since");
+        assert_eq!(world.settle(5), 2, "a newer summary has arrived");
         world.put(2, 6, &[("a", 2, 2)]);
         assert_eq!(world.settle(7), 2);
         assert_eq!(pods(&world.occupancy, "b"), 0, "it left b");
-        assert_eq!(world.settle(6 + REPORTED), 0, "the report does not change");
+        assert_eq!(
+            world.settle(6 + REPORTED),
+            0,
+            "released although the summary is unchanged"
+        );
         assert!(world.occupancy.taken.is_empty() && world.occupancy.held.is_empty());
     }
 
@@ -433,7 +437,7 @@ mod tests {
         world.put(1, 2, &[("a", 6, 4)]);
         assert_eq!(world.settle(3), 2, "scaled up");
         world.put(1, 4, &[("a", 4, 4)]);
-        assert_eq!(world.settle(5), 0, "and down again");
+        assert_eq!(world.settle(5), 0, "scaled down again");
     }
 
     #[test]
@@ -445,15 +449,15 @@ mod tests {
         world.put(1, 1, &[("a", 4, 0), ("b", 2, 0)]);
         assert_eq!(count(&world), 0);
         world.put(1, 1, &[("a", 3, 0), ("b", 2, 0)]);
-        assert_eq!(count(&world), 1, "fewer");
+        assert_eq!(count(&world), 1, "scaled down");
         world.put(1, 1, &[("a", 3, 0)]);
         assert_eq!(count(&world), 2, "it left b");
         world.occupancy.remove(&2);
-        assert_eq!(count(&world), 3, "gone");
+        assert_eq!(count(&world), 3, "deleted");
         world.settle(LONGEST);
-        assert_eq!(count(&world), 4, "given up");
+        assert_eq!(count(&world), 4, "expired");
         world.occupancy.remove(&1);
-        assert_eq!(count(&world), 4, "it held nothing any more");
+        assert_eq!(count(&world), 4, "no reservation was left");
     }
 
     #[test]

@@ -1,14 +1,14 @@
-//! Label selectors, and the requirements that they are made of.
+//! Evaluation of label selectors and their requirements.
 
 use std::collections::BTreeMap;
 
 use evenkeel_shared::validate::names;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
-/// Whether one requirement holds of a value; `value` is `None` where the key is absent.
+/// Evaluates one requirement against a label value, which is `None` if the key is absent.
 ///
-/// A requirement that admission would refuse (an unknown operator, `In` and `NotIn` without values, `Exists` and
-/// `DoesNotExist` with some, `Gt` and `Lt` with other than one number) holds of nothing: `None`.
+/// Returns `None` for a requirement that admission would reject: an unknown operator, `In` or `NotIn` without values,
+/// `Exists` or `DoesNotExist` with values, or `Gt` or `Lt` without exactly one integer.
 pub fn requirement(operator: &str, values: &[String], value: Option<&str>) -> Option<bool> {
     let listed = || value.is_some_and(|value| values.iter().any(|listed| listed == value));
     match operator {
@@ -32,8 +32,8 @@ pub fn requirement(operator: &str, values: &[String], value: Option<&str>) -> Op
     }
 }
 
-/// Whether labels satisfy a selector: all of its parts, so an empty one matches everything. One malformed requirement
-/// makes it match nothing.
+/// Returns whether labels satisfy every part of a selector. An empty selector matches everything, and a selector with a
+/// malformed requirement matches nothing.
 pub fn matches(selector: &LabelSelector, labels: &BTreeMap<String, String>) -> bool {
     let pairs = selector.match_labels.iter().flatten();
     let requirements = selector.match_expressions.iter().flatten();
@@ -49,7 +49,7 @@ pub fn matches(selector: &LabelSelector, labels: &BTreeMap<String, String>) -> b
         })
 }
 
-/// Whether labels can have this key and these values. What nothing can have is true of nothing, its absence included.
+/// Returns whether the key and values are valid for labels. An invalid requirement never matches, even if it is negated.
 pub(crate) fn is_well_formed(key: &str, values: &[String]) -> bool {
     names::qualified_name(key).is_empty()
         && values
@@ -57,16 +57,16 @@ pub(crate) fn is_well_formed(key: &str, values: &[String]) -> bool {
             .all(|value| names::label_value(value).is_empty())
 }
 
-/// Label selectors know four operators; `Gt` and `Lt` belong to node selectors.
+/// Returns false for `Gt` and `Lt`, which only node selectors support.
 fn is_of_labels(operator: &str) -> bool {
     !matches!(operator, "Gt" | "Lt")
 }
 
-/// A conjunction of requirements, put together from several sources. True of everything when there are none.
+/// A conjunction of requirements, possibly from several selectors. An empty conjunction matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Requirements {
     all: Vec<Part>,
-    /// One of them cannot be read: nothing matches.
+    /// Whether any requirement is malformed, in which case nothing matches.
     unreadable: bool,
 }
 
@@ -78,7 +78,7 @@ struct Part {
 }
 
 impl Requirements {
-    /// The requirements of a `LabelSelector`.
+    /// Returns the requirements of a `LabelSelector`.
     pub fn of_selector(selector: &LabelSelector) -> Self {
         let mut requirements = Self::of_pairs(selector.match_labels.iter().flatten());
         for part in selector.match_expressions.iter().flatten() {
@@ -89,7 +89,7 @@ impl Requirements {
         requirements
     }
 
-    /// One equality for each pair.
+    /// Returns one equality requirement for each key-value pair.
     pub fn of_pairs<'a>(pairs: impl IntoIterator<Item = (&'a String, &'a String)>) -> Self {
         let mut requirements = Self::default();
         for (key, value) in pairs {
@@ -98,12 +98,12 @@ impl Requirements {
         requirements
     }
 
-    /// Adds that a label has this value.
+    /// Adds the requirement that a label has this value.
     pub fn require_value(&mut self, key: &str, value: &str) {
         self.require(key, "In", &[value.to_owned()]);
     }
 
-    /// Adds a requirement in the words of a `LabelSelectorRequirement` or a `NodeSelectorRequirement`.
+    /// Adds a requirement from the fields of a `LabelSelectorRequirement` or a `NodeSelectorRequirement`.
     pub fn require(&mut self, key: &str, operator: &str, values: &[String]) {
         self.unreadable |= requirement(operator, values, None).is_none();
         self.all.push(Part {
@@ -113,18 +113,18 @@ impl Requirements {
         });
     }
 
-    /// Adds those of another conjunction.
+    /// Adds all requirements of `other`.
     pub fn and(&mut self, other: Self) {
         self.all.extend(other.all);
         self.unreadable |= other.unreadable;
     }
 
-    /// Whether labels fulfil all of them.
+    /// Returns whether the labels satisfy all requirements.
     pub fn matches(&self, labels: &BTreeMap<String, String>) -> bool {
         self.matches_by(|key| labels.get(key).map(String::as_str))
     }
 
-    /// The same with labels looked up by key.
+    /// Like [`Self::matches`], but looks labels up through a function.
     pub fn matches_by<'a>(&self, label: impl Fn(&str) -> Option<&'a str>) -> bool {
         !self.unreadable
             && self.all.iter().all(|part| {
@@ -132,7 +132,7 @@ impl Requirements {
             })
     }
 
-    /// Whether there are none.
+    /// Returns whether there are no requirements.
     pub fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
@@ -183,7 +183,7 @@ mod tests {
             );
         }
     }
-    /// Both ways to evaluate a selector say the same.
+    /// `matches` and `Requirements::matches` must agree.
     #[test]
     fn a_conjunction_is_its_selector() {
         let labels = BTreeMap::from([("a".to_owned(), "1".to_owned())]);

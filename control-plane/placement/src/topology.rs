@@ -1,4 +1,4 @@
-//! The nodes of a cluster, in cells that placement cannot tell apart.
+//! A cluster's node topology. A *cell* is a group of nodes that the scheduler treats as interchangeable.
 
 use evenkeel_shared::{
     cluster::ResourceSummary, topology, topology::ClusterTopologySpec, well_known,
@@ -10,34 +10,34 @@ use crate::{fleet::Resources, topology_spread::Labels};
 /// The taint of a cordoned node.
 const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 
-/// What is known of a cluster's nodes.
+/// The reported nodes of a cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Topology {
-    /// The node labels that the agent looks at: a node of which it reports none has none.
+    /// The node label keys that the agent reports. If a cell lacks one of these, its nodes do not have that label.
     pub labels: Vec<String>,
-    /// At least one; a cluster without nodes has none.
+    /// The cluster's cells; empty only if it has no nodes.
     pub cells: Vec<Cell>,
 }
 
-/// Nodes that are alike, or the nodes that a pool would get.
+/// A group of nodes with the same reported labels and taints, or the nodes that an autoscaler could add to a pool.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Cell {
-    /// Unique in its cluster.
+    /// The cell's name, unique within its cluster.
     pub name: String,
-    /// Labels of its nodes, as far as they are known.
+    /// The known labels of the nodes.
     pub labels: Labels,
-    /// What keeps pods off.
+    /// The taints of the nodes.
     pub taints: Vec<Taint>,
-    /// What its Ready nodes have free.
+    /// The free capacity of the Ready nodes.
     pub resources: Resources,
-    /// Whether one of its nodes is Ready.
+    /// Whether at least one node is Ready.
     pub ready: bool,
-    /// There are no nodes yet, and they would come for pods: room for so many, whatever they ask for.
+    /// For nodes that an autoscaler would add: the number of pods assumed to fit, whatever they request. Otherwise 0.
     pub potential: i64,
 }
 
 impl Topology {
-    /// What an agent reports.
+    /// Builds the topology from an agent's report.
     pub fn of(spec: &ClusterTopologySpec) -> Self {
         Self {
             labels: spec.node_labels.clone(),
@@ -45,7 +45,7 @@ impl Topology {
         }
     }
 
-    /// Whether two are the same but for their room, which changes all the time and moves nothing that has a place.
+    /// Returns whether two topologies are equal except for free capacity, which changes constantly and moves no replicas.
     pub fn is_alike(&self, other: &Self) -> bool {
         let alike = |(a, b): (&Cell, &Cell)| {
             (&a.name, &a.labels, &a.taints) == (&b.name, &b.labels, &b.taints)
@@ -56,13 +56,13 @@ impl Topology {
             && self.cells.iter().zip(&other.cells).all(alike)
     }
 
-    /// Whether nothing is known of a label of this cell's nodes.
+    /// Returns whether it is unknown if the cell's nodes have this label.
     pub fn is_unknown(&self, cell: &Cell, label: &str) -> bool {
         let looked_at = cell.potential == 0 && self.labels.iter().any(|known| known == label);
         !looked_at && !cell.labels.contains_key(label)
     }
 
-    /// Room that nodes would make which are not there yet.
+    /// Returns the number of pods that fit on nodes that an autoscaler could add.
     pub fn potential(&self) -> i64 {
         let each = self.cells.iter().map(|cell| cell.potential);
         each.fold(0, i64::saturating_add)

@@ -1,5 +1,5 @@
-//! What a policy may ask for that would do nothing, or that contradicts itself. It is refused with the path of its field, or
-//! warned of where the reference takes it: its users' policies have to work here. Nothing is ignored in silence.
+//! Admission checks for policy fields that are contradictory or would have no effect. None is ignored silently: it is
+//! rejected with its field path or, where Karmada accepts it and existing policies must keep working, causes a warning.
 
 use evenkeel_shared::{
     field::FieldError,
@@ -9,13 +9,12 @@ use evenkeel_shared::{
 
 use crate::claim::is_template_kind;
 
-/// What admission refuses beyond the rules of the shape.
+/// Returns the errors for which admission rejects a policy, in addition to schema validation.
 pub fn refused(spec: &PropagationSpec) -> Vec<FieldError> {
     let placement = &spec.placement;
     let mut errors = Vec::new();
     if spec.association {
-        let why =
-            "has no effect in the reference; propagateDeps takes along what a template mentions";
+        let why = "is deprecated and has no effect, also in Karmada; use spec.propagateDeps to propagate a template's dependencies";
         errors.push(FieldError::forbidden("spec.association", why));
     }
     let priority = spec.schedule_priority.as_ref();
@@ -29,7 +28,7 @@ pub fn refused(spec: &PropagationSpec) -> Vec<FieldError> {
     if placement.rebalance == Some(Rebalance::OnViolation) && !spreads {
         errors.push(FieldError::forbidden(
             "spec.placement.rebalance",
-            "needs topologySpreadConstraints: there is nothing else that could be violated",
+            "OnViolation requires topologySpreadConstraints or inheritTopologySpreadConstraints",
         ));
     }
     for (field, asked) in [
@@ -45,11 +44,11 @@ pub fn refused(spec: &PropagationSpec) -> Vec<FieldError> {
         if duplicated && asked {
             errors.push(FieldError::forbidden(
                 format!("spec.placement.{field}"),
-                "spreads replicas, and with Duplicated every cluster gets all of them",
+                "cannot be combined with replicaSchedulingType Duplicated, which gives every cluster all replicas",
             ));
         }
     }
-    // Where the template's constraints count, one without any is divided as the policy says.
+    // Inherited constraints do not conflict, because a template without any is divided by the policy's strategy.
     if !placement.topology_spread_constraints.is_empty() && !duplicated {
         errors.extend(beside_a_spread(placement));
     }
@@ -63,9 +62,9 @@ fn is_duplicated(placement: &Placement) -> bool {
     })
 }
 
-/// What says how many replicas a cluster gets, where topology spread constraints do.
+/// Returns errors for the fields that assign replicas to clusters, and so conflict with topology spread constraints.
 fn beside_a_spread(placement: &Placement) -> Vec<FieldError> {
-    let why = "cannot be combined with topology spread constraints, which say how many replicas each cluster gets";
+    let why = "cannot be combined with topology spread constraints, which already determine how many replicas each cluster gets";
     let mut paths = Vec::new();
     for (i, term) in placement.cluster_affinities.iter().enumerate() {
         if !term.overflow_affinities.is_empty() {
@@ -87,7 +86,7 @@ fn beside_a_spread(placement: &Placement) -> Vec<FieldError> {
         .collect()
 }
 
-/// What the reference takes and does not look at, as texts with the path.
+/// Returns warnings, each with its field path, for settings that Karmada accepts and ignores.
 pub fn idle(spec: &PropagationSpec) -> Vec<String> {
     let placement = &spec.placement;
     let mut warnings = Vec::new();
@@ -110,21 +109,24 @@ pub fn idle(spec: &PropagationSpec) -> Vec<String> {
             }
         } else if preference == Some(&ReplicaDivisionPreference::Aggregated) {
             if weights.is_some() {
-                let why = "with replicaDivisionPreference Aggregated: clusters are filled by the room that they have";
+                let why = "with replicaDivisionPreference Aggregated: clusters are filled in order of available capacity";
                 warn("weightPreference", why);
             }
         } else if lists && dynamic {
-            warn("weightPreference.staticWeightList", "beside dynamicWeight");
+            warn(
+                "weightPreference.staticWeightList",
+                "when dynamicWeight is set",
+            );
         }
     }
     for (i, selector) in spec.resource_selectors.iter().enumerate() {
         let (api_version, kind) = (selector.api_version.as_str(), selector.kind.as_str());
         let group = api_version.split_once('/').map_or("", |(group, _)| group);
-        // A namespace goes by itself to where something in it goes: who selects one too has asked for nothing wrong.
+        // A namespace is propagated automatically with the objects in it, so selecting one is harmless.
         let is_namespace = kind == "Namespace" && group.is_empty();
         if !is_namespace && !is_template_kind(group, kind) {
             warnings.push(format!(
-                "spec.resourceSelectors[{i}]: selects nothing: objects of this kind belong to the control plane"
+                "spec.resourceSelectors[{i}]: selects nothing: objects of this kind belong to the control plane and are never propagated"
             ));
         }
     }

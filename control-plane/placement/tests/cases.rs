@@ -1,8 +1,8 @@
-//! How often a property is tried.
+//! The configuration of property tests.
 
 use proptest::prelude::ProptestConfig;
 
-/// So many cases, and no files of failed ones: a failure becomes a test of its own. `PROPTEST_CASES` overrides it.
+/// Runs `cases` cases, unless `PROPTEST_CASES` is set. Failures are not persisted: add a regression test instead.
 pub fn cases(cases: u32) -> ProptestConfig {
     let asked = std::env::var("PROPTEST_CASES")
         .ok()

@@ -1,5 +1,5 @@
-//! The spread engine against recordings of the real kube-scheduler plugin and the real API validation.
-//! `EVENKEEL_SPREAD_VECTORS` names another directory of such recordings.
+//! Compares the topology spread engine with recordings of kube-scheduler's plugin and kube-apiserver's validation.
+//! Set `EVENKEEL_SPREAD_VECTORS` to use another directory of recordings.
 
 use std::{collections::BTreeMap, fs::File, path::PathBuf};
 
@@ -134,7 +134,7 @@ impl Case {
     fn new(case: &Value, template: &str) -> Self {
         let template: Template = from(&case[template]);
         let mut spec = template.spec;
-        // The recordings leave out the containers, which the type wants.
+        // The recordings omit `containers`, which `PodSpec` requires.
         spec["containers"] = Value::Array(Vec::new());
         let nodes: Vec<Node> = from::<Vec<NodeIn>>(&case["nodes"])
             .into_iter()
@@ -236,7 +236,7 @@ impl Case {
         Axes::new(pod, self.applicable(), &self.nodes, &self.placed)
     }
 
-    /// Nodes that the other plugins reject before this one is asked.
+    /// Returns which nodes the node affinity and taint plugins reject before `PodTopologySpread` runs.
     fn rejected(&self) -> Vec<bool> {
         let affinity = NodeAffinity::new(&self.spec);
         let tolerations = self.spec.tolerations.as_deref().unwrap_or_default();
@@ -255,7 +255,7 @@ fn word(verdict: Verdict) -> &'static str {
     }
 }
 
-/// Verdicts and scores in the form of the recordings.
+/// Returns the filter results and scores in the format of the recordings.
 fn answer(case: &Case, axes: &Axes, rejected: &[bool]) -> Value {
     let filter = Filter::new(axes);
     let verdicts: Vec<_> = (0..case.nodes.len())
@@ -270,7 +270,7 @@ fn answer(case: &Case, axes: &Axes, rejected: &[bool]) -> Value {
     let feasible: Vec<_> = (0..case.nodes.len())
         .filter(|&node| verdicts[node] == "Success")
         .collect();
-    // Without a feasible node nothing is scored, and the recording says that it was not skipped.
+    // Without a feasible node nothing is scored, but the recording does not mark scoring as skipped.
     let scores = score(axes, &feasible);
     let skipped = scores.is_none() && !feasible.is_empty();
     let by_name = |of: &dyn Fn(&Score) -> i64| -> Value {

@@ -1,14 +1,14 @@
-//! Amounts of resources by their names.
+//! A compact map from resource name to amount.
 
 use super::{CPU, MEMORY};
 
-/// Thousandths of a CPU, and units of everything else. Every decision asks every cluster for the first two: they lie in place, and
-/// are found without following a pointer.
+/// Resource amounts: millicores for CPU, whole units for everything else. Every scheduling decision reads CPU and memory of
+/// every cluster, so these two are stored inline to avoid a pointer dereference.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Amounts {
     cpu: Option<i64>,
     memory: Option<i64>,
-    /// Sorted by name.
+    /// All other resources, sorted by name.
     others: Vec<(Box<str>, i64)>,
 }
 
@@ -21,7 +21,7 @@ impl Amounts {
         }
     }
 
-    /// `None` takes the name away.
+    /// Sets the amount of a resource, or removes the resource if `amount` is `None`.
     pub fn set(&mut self, name: &str, amount: Option<i64>) {
         match name {
             CPU => self.cpu = amount,

@@ -1,7 +1,7 @@
-//! How many replicas a cluster has room for, by what its agent reports.
+//! Capacity estimation: how many more replicas fit in a cluster, according to its resource summary.
 //!
-//! Where nodes are reported by size ([`models`]) the replicas are put on them one by one, so that free space in bits is
-//! not counted as one; else the sums decide. A cluster that reports nothing has no room.
+//! If the cluster reports node counts per resource model ([`models`]), replicas are fitted node by node, which accounts for
+//! fragmentation. Otherwise the cluster-wide totals are used. A cluster without a resource summary has no capacity.
 
 mod amounts;
 pub mod models;
@@ -18,14 +18,14 @@ use models::{Fits, Models};
 
 use crate::fleet::Resources;
 
-/// What one replica, or a set of components, needs: thousandths of a CPU, and units of everything else.
+/// The requests of one replica or one set of components: millicores for CPU, whole units for everything else.
 pub(crate) type Needs<'a> = BTreeMap<&'a str, i64>;
 
 const CPU: &str = "cpu";
 const MEMORY: &str = "memory";
 pub(crate) const PODS: &str = "pods";
 
-/// What one replica needs, read once for all the clusters that it is held against.
+/// The resource requests of one replica, parsed once and reused for every cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Replica<'a> {
     needs: Option<Needs<'a>>,
@@ -33,7 +33,7 @@ pub struct Replica<'a> {
 }
 
 impl<'a> Replica<'a> {
-    /// By its requirements; `None`: it says nothing of them.
+    /// Parses a replica's requirements. `None` means that the workload declares none.
     pub fn new(requirements: Option<&'a ReplicaRequirements>) -> Self {
         Self {
             needs: requirements.map(|wanted| needs(&wanted.resource_request)),
@@ -42,13 +42,13 @@ impl<'a> Replica<'a> {
     }
 }
 
-/// Replicas with these requirements that the cluster could take in addition; without any, as many as it has pods free.
-/// At most what the field of a binding holds.
+/// Returns how many more replicas with these requirements fit in the cluster; without requirements, its free pod slots.
+/// The result is capped at `i32::MAX`, the largest replica count that a binding can hold.
 pub fn replicas(resources: Option<&Resources>, requirements: Option<&ReplicaRequirements>) -> i64 {
     room(resources, &mut Replica::new(requirements))
 }
 
-/// The same for what was read before. What was worked out for one cluster is remembered for the next.
+/// Like [`replicas`], but takes parsed requests, in which intermediate results are cached for the next cluster.
 pub fn room(resources: Option<&Resources>, replica: &mut Replica<'_>) -> i64 {
     let Some(resources) = resources else {
         return 0;
@@ -65,7 +65,7 @@ pub fn room(resources: Option<&Resources>, replica: &mut Replica<'_>) -> i64 {
     room.min(pods).min(i64::from(i32::MAX))
 }
 
-/// Room that was given away in a cluster and is not in its report.
+/// Capacity of a cluster that is reserved for scheduled replicas and is not yet reflected in its resource summary.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Taken {
     pods: i64,
@@ -73,7 +73,7 @@ pub struct Taken {
 }
 
 impl Taken {
-    /// Adds so many replicas, or removes them when it is fewer than none.
+    /// Reserves capacity for `replicas` replicas, or releases it if the count is negative.
     pub fn add(&mut self, replica: &Replica<'_>, replicas: i64) {
         self.pods = self.pods.saturating_add(replicas);
         for (&name, &amount) in replica.needs.iter().flatten() {
@@ -83,18 +83,18 @@ impl Taken {
         }
     }
 
-    /// How many pods it is.
+    /// Returns the number of reserved pod slots.
     pub fn pods(&self) -> i64 {
         self.pods
     }
 
-    /// Whether it is none.
+    /// Returns whether nothing is reserved.
     pub fn is_nothing(&self) -> bool {
         self.pods == 0 && self.amounts.is_empty()
     }
 }
 
-/// The same as [`room`], less what was given away and is not in the report yet.
+/// Like [`available`], but subtracts reserved capacity and the requests of pending pods.
 pub fn left(
     resources: Option<&Resources>,
     replica: &mut Replica<'_>,
@@ -105,15 +105,15 @@ pub fn left(
         let pods = taken.map_or(0, Taken::pods);
         return room.saturating_sub(pods).max(0);
     };
-    // A large fleet is asked cluster by cluster, and in most nothing waits.
+    // Fast path: this runs for every cluster, and most have neither reservations nor pending pods.
     if taken.is_none() && resources.pending.is_empty() {
         return room;
     }
     let free = |name: &str| resources.free.get(name);
     let taken_of = |name: &str| taken?.amounts.get(name);
     let pods = resources.pods.saturating_sub(taken.map_or(0, Taken::pods));
-    // Where nodes are reported by size it is not known on which ones it will be: it takes the place of as many replicas
-    // as it would by the sums. So do pods that have no node yet: the sizes are of what is free without them.
+    // With resource models, the nodes that reserved replicas will run on are unknown, so the totals decide how many replicas
+    // they displace. The same applies to pending pods, because the node counts per model do not include their requests.
     let fewer = if !resources.pending.is_empty() && models::are_given(resources) {
         let pending = |name: &str| resources.pending.get(name).unwrap_or(0);
         displaced(
@@ -127,7 +127,7 @@ pub fn left(
     room.saturating_sub(fewer).min(pods).max(0)
 }
 
-/// How many replicas fewer there is room for when so much of what is free is taken, by the sums.
+/// Returns how many fewer replicas fit, by cluster-wide totals, after `reserved` is subtracted from `free`.
 fn displaced(
     needs: &Needs<'_>,
     free: impl Fn(&str) -> Option<i64>,
@@ -140,7 +140,7 @@ fn displaced(
     needs.iter().filter_map(fewer).max().unwrap_or(0)
 }
 
-/// Sets of components, each in its number, that the cluster could take in addition.
+/// Returns how many more complete sets of components, each component with all its replicas, fit in the cluster.
 pub fn sets(resources: Option<&Resources>, components: &[Component]) -> i64 {
     let Some(resources) = resources else {
         return 0;
@@ -170,7 +170,7 @@ pub fn sets(resources: Option<&Resources>, components: &[Component]) -> i64 {
     fit.min(i64::from(i32::MAX))
 }
 
-/// Requests of nothing are left out.
+/// Converts requests to integer units and drops those that are zero.
 fn needs(requests: &ResourceList) -> Needs<'_> {
     requests
         .iter()
@@ -179,7 +179,7 @@ fn needs(requests: &ResourceList) -> Needs<'_> {
         .collect()
 }
 
-/// CPU is counted in thousandths, everything else in whole units; what is between two counts as the larger.
+/// Converts a quantity to millicores for CPU and to whole units for other resources, rounding up.
 pub(crate) fn units(name: &str, amount: Quantity) -> i64 {
     if name == CPU {
         amount.milli_value()

@@ -1,4 +1,4 @@
-//! Nodes by size: every node of a grade is taken to have as much free as the grade has at least.
+//! Capacity estimation from resource models. Every node of a grade is assumed to have that grade's minimum free.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -7,16 +7,16 @@ use evenkeel_shared::cluster::ResourceModel;
 use super::{Needs, PODS, units};
 use crate::fleet::Resources;
 
-/// Pods that a node holds; the models do not say.
+/// The assumed pod limit of a node (the kubelet's default), because resource models do not include one.
 const PODS_OF_A_NODE: i64 = 110;
 
-/// Steps after which trying out sets ends; what was found until then is a lower bound.
+/// The step limit for fitting component sets. When it is reached, the count so far is returned as a lower bound.
 const MOST_STEPS: usize = 1 << 18;
 
-/// Lists of sizes that a [`Fits`] remembers. A fleet has few; where each cluster has its own, they are not searched through.
+/// The number of model lists that a [`FitCache`] holds. The limit keeps lookups short if every cluster has its own list.
 const MOST_LISTS: usize = 8;
 
-/// Nodes that are alike.
+/// A number of nodes with identical free resources.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Nodes<'a> {
     free: BTreeMap<&'a str, i64>,
@@ -25,7 +25,7 @@ struct Nodes<'a> {
 }
 
 impl<'a> Nodes<'a> {
-    /// So many of a size.
+    /// Creates `count` nodes of one grade.
     fn of(model: &'a ResourceModel, count: i64) -> Self {
         let free = model
             .ranges
@@ -39,11 +39,11 @@ impl<'a> Nodes<'a> {
         }
     }
 
-    /// Replicas that one of them holds.
+    /// Returns how many replicas fit on one of these nodes.
     fn fit(&self, needs: &Needs<'_>) -> i64 {
         needs
             .iter()
-            // A request for pods says how many slots a replica takes.
+            // A request for the `pods` resource is the number of pod slots that one replica occupies.
             .map(|(&name, &amount)| match self.free.get(name) {
                 Some(free) => free / amount,
                 None if name == PODS => self.pods / amount,
@@ -62,7 +62,7 @@ impl<'a> Nodes<'a> {
     }
 }
 
-/// Whether a cluster reports its nodes by size, and no nonsense.
+/// Returns whether a cluster has resource models and reports valid (non-negative) node counts for them.
 pub(super) fn are_given(resources: &Resources) -> bool {
     let counts = &resources.nodes;
     !resources.models.is_empty()
@@ -70,13 +70,13 @@ pub(super) fn are_given(resources: &Resources) -> bool {
         && counts.iter().all(|count| count.count >= 0)
 }
 
-/// Replicas of one workload that a node of each size holds. Most clusters of a fleet share one list of sizes, and a
-/// thousand clusters are asked in one decision: it is worked out once.
+/// A cache of how many replicas of one workload fit on a node of each grade. One decision may evaluate a thousand clusters,
+/// and most of them share one list of resource models.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Fits(Vec<(Arc<[ResourceModel]>, Vec<i64>)>);
 
 impl Fits {
-    /// Replicas that the nodes of a cluster hold together; `needs` are always the same.
+    /// Returns how many replicas fit on all nodes of a cluster. `needs` must be the same in every call.
     pub fn replicas(&mut self, resources: &Resources, needs: &Needs<'_>) -> i64 {
         let models = &resources.models;
         let mut known = self.0.iter();
@@ -95,7 +95,7 @@ impl Fits {
             .filter(|(_, count)| count.count > 0)
             .filter_map(|(at, count)| {
                 let is_it = |model: &ResourceModel| model.grade == count.grade;
-                // Agents report them in the order of the sizes.
+                // Agents report the counts in the order of the models, so the same index usually matches.
                 let size = if models.get(at).is_some_and(is_it) {
                     at
                 } else {
@@ -114,7 +114,7 @@ pub(super) struct Models<'a> {
 }
 
 impl<'a> Models<'a> {
-    /// `None` when the cluster has no models or reports no nodes by them, or reports nonsense.
+    /// Returns `None` if the cluster has no resource models, or its node counts are missing or negative.
     pub fn of(resources: &'a Resources) -> Option<Self> {
         if !are_given(resources) {
             return None;
@@ -132,7 +132,7 @@ impl<'a> Models<'a> {
         Some(Self { nodes })
     }
 
-    /// Sets, at most so many, that they hold if each component takes the first nodes that have room.
+    /// Returns how many component sets, up to `max_sets`, fit when each component is placed first-fit.
     pub fn sets(mut self, components: &[(Needs<'_>, i64)], most: i64) -> i64 {
         let mut steps = 0;
         for done in 0..most {
@@ -147,7 +147,7 @@ impl<'a> Models<'a> {
         most
     }
 
-    /// Leaves out nodes that are full to all components, and makes those that became alike one again.
+    /// Drops nodes that no component fits on, and merges adjacent groups that have become identical.
     fn tidy(&mut self, components: &[(Needs<'_>, i64)]) {
         self.nodes
             .retain(|nodes| components.iter().any(|(needs, _)| nodes.fit(needs) > 0));
@@ -160,7 +160,7 @@ impl<'a> Models<'a> {
         });
     }
 
-    /// Whether all replicas found room; they take it in any case.
+    /// Places replicas first-fit and returns whether all of them fit. Capacity is consumed even if some do not.
     fn first_fit(&mut self, needs: &Needs<'_>, replicas: i64) -> bool {
         let mut left = replicas;
         let mut at = 0;
@@ -173,7 +173,7 @@ impl<'a> Models<'a> {
                 at += 1;
                 continue;
             }
-            // Either as many whole nodes as are filled, or one that is filled in part: those become a group of their own.
+            // Split off, as a new group, either all nodes that are filled completely or one node that is filled in part.
             let (full, replicas) = match left / each {
                 0 => (1, left),
                 whole => (whole.min(nodes.count), each),

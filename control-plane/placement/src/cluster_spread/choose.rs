@@ -1,10 +1,10 @@
-//! A number of groups with enough clusters in them.
+//! Group selection: chooses an allowed number of groups that together contain enough clusters.
 //!
-//! The reference walks all sets of groups. It sorts the groups by size, weight and name, extends a set by later groups
-//! only, and stops a set as soon as it is large enough; of the sets found it takes the heaviest, then the one with the
-//! most clusters, then the first found; and in the end it prefers a beginning of that set, heaviest groups first, if it
-//! was found as well. The same answer is computed here in polynomial time: what may follow depends only on the place in
-//! the order, on the number of groups taken, and on the number of clusters in them as far as it is still too small.
+//! Karmada enumerates all sets of groups. It sorts the groups by size, weight and name, extends a set only with later groups,
+//! and stops extending as soon as the set is large enough. It picks the set with the highest weight, then the most clusters,
+//! then the first found, and finally prefers a prefix of that set (ordered by weight) if the prefix was also found. This module
+//! computes the same result in polynomial time by dynamic programming. The state is the position in the sorted order, the
+//! number of groups taken, and the number of clusters in them, capped at the required number.
 
 use std::cmp::Reverse;
 
@@ -15,20 +15,20 @@ use super::order::Limits;
 pub struct Group<'a> {
     /// The region, zone, provider or label value.
     pub name: &'a str,
-    /// How many clusters it has.
+    /// The number of clusters in the group.
     pub size: usize,
-    /// How good it is.
+    /// The group's score; higher is better.
     pub weight: i64,
 }
 
-/// How many states are looked at; beyond that the heaviest groups are taken, whatever lighter ones could do together.
+/// The largest state space that is searched exactly. Larger inputs fall back to a greedy choice by weight.
 const MOST_STATES: usize = 1 << 22;
 
-/// The quality of a set: its weight, then its clusters.
+/// The rank of a set of groups: its total weight, then its number of clusters.
 type Quality = (i64, usize);
 
-/// Chooses groups so that their number is within `limits` and they hold at least `clusters` clusters. Returns indices
-/// into `groups`, the heaviest first; `None` when there is no such set.
+/// Chooses groups so that their number is within `limits` and they contain at least `clusters` clusters. Returns indices
+/// into `groups`, highest weight first, or `None` if there is no such set.
 pub fn choose(groups: &[Group<'_>], limits: Limits, clusters: usize) -> Option<Vec<usize>> {
     let mut order: Vec<usize> = (0..groups.len()).collect();
     order.sort_by(|&a, &b| {
@@ -88,7 +88,7 @@ impl<'a> Search<'a> {
         taken >= self.limits.min && taken <= self.limits.max && clusters >= self.clusters
     }
 
-    /// Number of groups taken, as far as it matters: up to the minimum when there is no maximum to keep.
+    /// Maps the number of groups taken to its state. Without an effective maximum, all counts from the minimum up are equal.
     fn counted(&self, taken: usize) -> usize {
         if self.limits.max >= self.groups.len() {
             taken.min(self.limits.min)
@@ -97,7 +97,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// States of the walk.
+    /// Returns the size of the state space.
     fn states(&self) -> usize {
         let most = self.counted(self.limits.max).saturating_add(1);
         let clusters = self.clusters.saturating_add(1);
@@ -105,8 +105,8 @@ impl<'a> Search<'a> {
             .saturating_mul(self.groups.len())
     }
 
-    /// The heaviest groups that are enough; where they are too small together, the smallest of them gives way to the
-    /// largest of the others.
+    /// Greedily picks the groups with the highest weights. While they contain too few clusters, the smallest picked group is
+    /// replaced with the largest remaining one.
     fn heaviest(&self) -> Option<Vec<usize>> {
         let mut rest: Vec<usize> = (0..self.groups.len()).collect();
         rest.sort_by_key(|&at| (Reverse(self.groups[at].weight), self.groups[at].name));
@@ -131,14 +131,14 @@ impl<'a> Search<'a> {
         (clusters >= self.clusters && !set.is_empty()).then_some(set)
     }
 
-    /// The best set, as places in the sorted order.
+    /// Returns the best set, as positions in the sorted order.
     fn best(&self) -> Option<Vec<usize>> {
         let (groups, most) = (self.groups.len(), self.counted(self.limits.max));
         let width = (most + 1) * (self.clusters + 1);
         let state = |taken: usize, clusters: usize| {
             self.counted(taken) * (self.clusters + 1) + clusters.min(self.clusters)
         };
-        // By place and state: the best that can follow, and whether it takes the group at this place.
+        // For each position and state: the best completion, and whether it includes the group at that position.
         let mut tables: Vec<Vec<Option<(Quality, bool)>>> = vec![vec![None; width]; groups + 1];
         for at in (0..groups).rev() {
             let group = self.groups[at];
@@ -157,7 +157,7 @@ impl<'a> Search<'a> {
                         None
                     };
                     let skip = tables[at + 1][state(taken, clusters)].map(|(quality, _)| quality);
-                    // Of equals the one found first: the set with the earlier group.
+                    // On a tie, prefer the set that Karmada finds first: the one with the earlier group.
                     tables[at][state(taken, clusters)] = match (take, skip) {
                         (Some(take), Some(skip)) if skip > take => Some((skip, false)),
                         (Some(take), _) => Some((take, true)),
@@ -182,7 +182,7 @@ impl<'a> Search<'a> {
         None
     }
 
-    /// Whether the walk finds exactly this set: it is enough, and without its last groups it is not.
+    /// Returns whether Karmada's enumeration finds this set: the set is large enough, and none of its proper prefixes is.
     fn finds(&self, set: &[usize]) -> bool {
         let mut sorted = set.to_vec();
         sorted.sort_unstable();

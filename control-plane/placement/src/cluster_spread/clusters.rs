@@ -1,4 +1,4 @@
-//! A number of clusters, with or without the room for a number of replicas.
+//! Selection for `spreadByField: cluster`: chooses an allowed number of clusters, with enough capacity if required.
 
 use std::borrow::Cow;
 
@@ -7,10 +7,10 @@ use super::{
     select::SelectError,
 };
 
-/// Chooses among candidates that are sorted by preference.
+/// Chooses clusters from candidates that are sorted by preference.
 ///
-/// The preferred ones are taken; while they have too little room, the least preferred of them gives way to the one with
-/// the most.
+/// The most preferred clusters are taken first. While their capacity is too small, the least preferred of them is replaced
+/// with the remaining cluster that has the most capacity.
 pub fn choose<'a>(
     sorted: &[Candidate<'a>],
     limits: Limits,
@@ -33,7 +33,7 @@ pub fn choose<'a>(
         if room >= replicas {
             break;
         }
-        // The first of the largest, that is, the preferred one of them.
+        // Iterating in reverse makes `max_by_key` return the most preferred cluster on a tie.
         let roomiest = (0..rest.len())
             .rev()
             .max_by_key(|&other| rest[other].available);
@@ -54,7 +54,7 @@ pub fn choose<'a>(
     Ok(chosen)
 }
 
-/// The room of all of them.
+/// Returns the total number of replicas that the candidates can hold.
 pub fn room(candidates: &[Candidate<'_>]) -> i64 {
     candidates
         .iter()

@@ -1,4 +1,4 @@
-//! A choice that stands is kept, and added to: constraints alone move nothing that runs.
+//! Extends an existing cluster selection, so that spread constraints alone never move a running workload.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +10,8 @@ use super::{
     select::{Wanted, check},
 };
 
-/// The candidates that hold the workload, and as many more, the preferred first, as the constraints allow. `None`: none
-/// holds it, or those that do and all that may be added do not keep the constraints or have too little room.
+/// Returns the candidates that already have the workload, plus as many others, in order of preference, as the constraints
+/// allow. Returns `None` if no candidate has the workload, or if the result violates a constraint or lacks capacity.
 pub fn extend<'a>(
     candidates: &[Candidate<'a>],
     constraints: &[SpreadConstraint],
@@ -19,7 +19,7 @@ pub fn extend<'a>(
     holds: impl Fn(&Candidate<'a>) -> bool,
 ) -> Option<Vec<Candidate<'a>>> {
     let wanted = Wanted::new(constraints);
-    // As few groups of the first kind as will do, as in a choice from scratch; of the others as many as are allowed.
+    // As in a fresh selection, use as few groups as possible for the first grouping, and up to the maximum for the others.
     let most = |kind: usize| {
         let limits = wanted.groups[kind].1;
         if kind == 0 { limits.min } else { limits.max }
@@ -38,7 +38,7 @@ pub fn extend<'a>(
         return None;
     }
     for one in standing {
-        // One that lies in no group would break the constraints.
+        // A cluster that belongs to no group would violate the constraints.
         let groups = groups_of(&one)?;
         for (held, group) in held.iter_mut().zip(groups) {
             held.insert(group);

@@ -1,16 +1,16 @@
-//! `spreadConstraints`: how many clusters, and how many groups of clusters (regions, zones, providers, or the values of
-//! a label), a workload goes to.
+//! Karmada's `spreadConstraints`: limits on how many clusters, and how many groups of clusters (regions, zones, providers or
+//! values of a label), a workload is scheduled to.
 //!
-//! The rules are Karmada's where it has any that work: which groups are best, which clusters of them, and in which
-//! order. Where it accepts a constraint and then ignores it, or never finds a cluster, the constraint is kept here:
-//! no `maxGroups` is no limit, fixed weights do not switch constraints off, a limit on clusters also limits the groups,
-//! and grouping by zone, by provider and by label works as by region does.
+//! Groups and clusters are ranked and selected as in Karmada. Where Karmada accepts a constraint but then ignores it or never
+//! finds a cluster, this module enforces the constraint: an unset `maxGroups` means no limit, static weights do not disable
+//! constraints, a limit on clusters also limits the number of groups, and grouping by zone, provider or label works like
+//! grouping by region.
 //!
-//! - [`order`]: candidates, and the order that they are preferred in
-//! - [`clusters`]: a number of clusters
-//! - [`choose`]: a number of groups
-//! - [`extend`](mod@extend): what is chosen already, and more
-//! - [`select`](mod@select): all constraints of a placement together
+//! - [`order`]: candidates and their order of preference
+//! - [`clusters`]: selection of clusters
+//! - [`choose`]: selection of groups
+//! - [`extend`](mod@extend): extension of an existing selection
+//! - [`select`](mod@select): selection under all constraints of a placement
 
 pub mod choose;
 pub mod clusters;

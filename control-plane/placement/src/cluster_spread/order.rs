@@ -1,4 +1,4 @@
-//! Candidates, and the order that they are preferred in.
+//! Candidate clusters and their order of preference.
 
 use std::cmp::Reverse;
 
@@ -9,36 +9,36 @@ use crate::fleet::ClusterView;
 pub struct Candidate<'a> {
     /// The cluster.
     pub cluster: &'a ClusterView,
-    /// How good it is apart from its room; a cluster that holds the workload already is better than one that does not.
+    /// The cluster's score, which ignores capacity. A cluster that already has the workload scores higher.
     pub score: i64,
-    /// Replicas that it could hold: what it has room for, and what it holds of this workload already.
+    /// The replicas that the cluster can hold: its available capacity plus its current replicas of this workload.
     pub available: i64,
-    /// 0 for the affinity's own clusters, 1 and up for those of its overflow terms.
+    /// The overflow tier: 0 if the cluster matches the affinity itself, 1 and up for the `overflowAffinities`.
     pub tier: u32,
 }
 
-/// Puts the preferred first: the affinity's own before overflow, then by score, by room, and by name.
+/// Sorts candidates by preference: lowest tier, then highest score, then most capacity, then name.
 pub fn sort(candidates: &mut [Candidate<'_>]) {
-    // They mostly come in the order of their names, which makes the first sort one pass; the second one is stable.
+    // The input is usually sorted by name already, so the first sort takes one pass. The second sort is stable.
     candidates.sort_unstable_by(|a, b| a.cluster.name.cmp(&b.cluster.name));
     candidates.sort_by_key(|one| (one.tier, Reverse(one.score), Reverse(one.available)));
 }
 
-/// What the chosen clusters must hold.
+/// The capacity that the selected clusters need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
-    /// Each of them so many replicas; that decides which groups are better, and excludes no cluster.
+    /// Each cluster gets this many replicas. The count affects the ranking of groups but excludes no cluster.
     Copies(i64),
-    /// All of them together so many.
+    /// The clusters together must have capacity for this many replicas.
     Shares(i64),
 }
 
-/// Limits on a number of groups.
+/// The allowed range for a number of groups or clusters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// At least so many.
+    /// The value of `minGroups`.
     pub min: usize,
-    /// At most so many; `usize::MAX` for no limit.
+    /// The value of `maxGroups`, or `usize::MAX` for no limit.
     pub max: usize,
 }
 

@@ -1,4 +1,4 @@
-//! All constraints of a placement together.
+//! Selects clusters under all `spreadConstraints` of a placement.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,54 +11,58 @@ use super::{
 };
 use crate::fleet::ClusterView;
 
-/// Why the constraints cannot be kept.
+/// The reason why the spread constraints cannot be satisfied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SelectError {
-    /// There are fewer clusters than `minGroups` of the constraint on clusters.
-    #[error("{found} clusters fit, and the policy wants at least {wanted}")]
+    /// There are fewer clusters than the `minGroups` of the cluster constraint.
+    #[error(
+        "spreadConstraints require at least {wanted} cluster(s) (minGroups), but only {found} can be selected"
+    )]
     TooFewClusters {
-        /// Candidates that there are.
+        /// The number of clusters available.
         found: usize,
-        /// `minGroups`.
+        /// The value of `minGroups`.
         wanted: usize,
     },
     /// There are fewer groups than `minGroups`.
     #[error(
-        "the clusters that fit lie in {found} groups by {by}, and the policy wants at least {wanted}"
+        "spreadConstraints require at least {wanted} group(s) by {by} (minGroups), but the eligible clusters span only {found}"
     )]
     TooFewGroups {
-        /// What is grouped by.
+        /// The field or label that clusters are grouped by.
         by: String,
-        /// Groups that there are.
+        /// The number of groups available.
         found: usize,
-        /// `minGroups`.
+        /// The value of `minGroups`.
         wanted: usize,
     },
-    /// No allowed number of groups holds as many clusters as are wanted.
-    #[error("no {max} groups by {by} hold the {clusters} clusters that the policy wants at least")]
+    /// No allowed number of groups contains the required number of clusters.
+    #[error(
+        "spreadConstraints require at least {clusters} cluster(s) within at most {max} group(s) by {by}, but no such selection was found"
+    )]
     GroupsTooSmall {
-        /// What is grouped by.
+        /// The field or label that clusters are grouped by.
         by: String,
-        /// `maxGroups`.
+        /// The largest number of groups that can be selected.
         max: usize,
-        /// `minGroups` of the constraint on clusters.
+        /// The `minGroups` of the cluster constraint.
         clusters: usize,
     },
-    /// As many clusters as are allowed have too little room.
+    /// Even the largest allowed selection of clusters lacks capacity.
     #[error(
-        "{clusters} clusters, as many as the policy allows, have room for {room} of {replicas} replicas"
+        "insufficient capacity: the best {clusters} cluster(s) that spreadConstraints allow can hold only {room} of {replicas} replicas"
     )]
     TooLittleRoom {
-        /// Clusters that were looked at together.
+        /// The number of clusters in the selection.
         clusters: usize,
-        /// Their room.
+        /// The number of replicas that these clusters can hold.
         room: i64,
-        /// What is wanted.
+        /// The desired number of replicas.
         replicas: i64,
     },
 }
 
-/// What a constraint groups by.
+/// The field or label that a constraint groups clusters by.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum By<'a> {
     Region,
@@ -68,8 +72,8 @@ pub(super) enum By<'a> {
 }
 
 impl By<'_> {
-    /// The group of a cluster; `None` when it lies in none, and so cannot be chosen. A cluster in several zones is in a
-    /// group of its own with those that lie in the same ones.
+    /// Returns a cluster's group, or `None` if it has none and so cannot be selected. A multi-zone cluster is grouped only
+    /// with clusters that have the same list of zones.
     pub fn of(&self, cluster: &ClusterView) -> Option<String> {
         let given = |value: &str| (!value.is_empty()).then(|| value.to_owned());
         match self {
@@ -90,7 +94,7 @@ impl By<'_> {
     }
 }
 
-/// What a policy asks of the groups.
+/// A policy's limits on the number of clusters and on the number of groups of each grouping.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Wanted<'a> {
     pub clusters: Limits,
@@ -129,11 +133,11 @@ impl<'a> Wanted<'a> {
     }
 }
 
-/// Chooses clusters so that all constraints are kept, the preferred first.
+/// Selects clusters that satisfy all constraints, and returns the most preferred first.
 ///
-/// One grouping is solved exactly. With several, the first (region before zone, provider and labels) is, and of the
-/// others the limits are kept by leaving out clusters that would exceed them; a choice that they leave too small is an
-/// error, never a broken constraint.
+/// A single grouping is solved exactly. With several, only the first is (region comes before zone, provider and labels), and
+/// the limits of the others are enforced by skipping clusters that would exceed them. If that leaves too few clusters, the
+/// result is an error, never a violated constraint.
 pub fn select<'a>(
     candidates: &[Candidate<'a>],
     constraints: &[SpreadConstraint],
@@ -197,7 +201,7 @@ fn by_group<'a>(
             weight: weigh(members),
         })
         .collect();
-    // More groups than clusters are allowed would take more clusters than are allowed.
+    // Every selected group contributes a cluster, so the limit on clusters also limits the groups.
     let limits = Limits {
         min: limits.min,
         max: limits.max.min(clusters.max),
@@ -227,7 +231,7 @@ fn by_group<'a>(
             .iter()
             .map(|(by, _)| by.of(candidate.cluster))
             .collect();
-        // One more cluster has to keep the number of groups of every other kind within its limit.
+        // An additional cluster must keep every other grouping within its `maxGroups`.
         let fits = others
             .iter()
             .zip(&held)
@@ -243,7 +247,7 @@ fn by_group<'a>(
     Ok(chosen)
 }
 
-/// What must hold of every choice.
+/// Verifies that a selection satisfies the limits on clusters and groups.
 pub(super) fn check(
     chosen: &[Candidate<'_>],
     clusters: Limits,
@@ -272,10 +276,10 @@ pub(super) fn check(
     Ok(())
 }
 
-/// Of how much a full count of clusters or replicas outweighs their scores.
+/// The factor by which one cluster or one replica outweighs cluster scores in a group's weight.
 const UNIT: i64 = 1000;
 
-/// Each cluster gets all replicas: groups with more clusters that can hold them weigh more.
+/// Weighs a group for duplicated replicas: by the number of clusters that can hold all replicas, then their mean score.
 fn duplicated_weight(members: &[Candidate<'_>], replicas: i64) -> i64 {
     let valid: Vec<i64> = members
         .iter()
@@ -290,7 +294,7 @@ fn duplicated_weight(members: &[Candidate<'_>], replicas: i64) -> i64 {
     }
 }
 
-/// Replicas are divided: a group weighs what it can hold of its share, and the scores of the clusters that hold it.
+/// Weighs a group for divided replicas: by how much of its share it can hold, then the mean score of the clusters needed.
 fn divided_weight(
     members: &[Candidate<'_>],
     replicas: i64,

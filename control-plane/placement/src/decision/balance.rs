@@ -1,8 +1,8 @@
-//! Whether the pods that run are spread as the constraints want it, and which replicas would have to move.
+//! Rebalancing: checks whether running pods satisfy the topology spread constraints, and proposes replica moves.
 //!
-//! Replicas move between clusters only: which of its nodes a pod is on is for the scheduler of its cluster to say. What it
-//! will do is guessed: it takes a replica from where it has most, and adds one where it has fewest. A wrong guess costs one
-//! move: whoever acts on this looks at what came of it before the next one.
+//! Replicas move only between clusters, because the member's scheduler chooses the nodes. This module predicts that a member
+//! removes a replica from its fullest cell and adds one to its emptiest. A wrong prediction costs one move, because the
+//! caller observes the result of each move before it starts the next.
 
 use std::{
     collections::{BTreeSet, hash_map::DefaultHasher},
@@ -17,39 +17,39 @@ use crate::{
     topology_spread::axis::{Axes, Axis},
 };
 
-/// How the pods are spread.
+/// The result of checking running pods against their topology spread constraints.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Balance {
-    /// There is nothing to keep, or an agent does not tell where all of its pods are.
+    /// No constraint applies, or an agent has not reported the location of every pod.
     Unknown,
-    /// As the constraints want it.
+    /// All constraints are satisfied.
     Kept,
-    /// Not so.
+    /// At least one constraint is violated.
     Violated(Violation),
 }
 
-/// How far pods lie above what their domains may hold: under hard constraints first, then under soft ones.
+/// The number of pods above their domains' limits, summed over the hard constraints and over the soft constraints.
 pub type Excess = (u64, u64);
 
-/// What is wrong with the spread.
+/// A violation of topology spread constraints.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Violation {
-    /// How wrong it is.
+    /// The size of the violation.
     pub excess: Excess,
-    /// In words.
+    /// A description of the violation for users.
     pub message: String,
-    /// All clusters after a few moves that make it better; `None`: no move is known that does.
+    /// The complete replica assignment after a few moves that reduce the excess, or `None` if no such move was found.
     pub better: Option<Vec<TargetCluster>>,
-    /// Changes with the cells that there are, and not with what they hold or have free.
+    /// A hash of the cells, the constraints and the replica count. It ignores the cells' pods and free capacity.
     pub cells: u64,
 }
 
-/// One constraint with its counts.
+/// One constraint with its pod count per domain.
 struct Tally<'a> {
     axis: &'a Axis,
-    /// By cell: its domain, if it counts.
+    /// The domain of each cell, or `None` if the constraint does not count the cell.
     domain: Vec<Option<usize>>,
-    /// By domain; `None`: no cell of it counts.
+    /// The pod count of each domain, or `None` if the constraint counts none of its cells.
     counts: Vec<Option<i64>>,
 }
 
@@ -85,7 +85,7 @@ impl<'a> Tally<'a> {
         }
     }
 
-    /// The most that a domain may hold.
+    /// Returns the largest pod count that a domain may have.
     fn limit(&self) -> i64 {
         let constraint = &self.axis.constraint;
         let domains = self.counts.iter().flatten().count();
@@ -131,7 +131,7 @@ impl<'a> Tally<'a> {
         let limit = self.limit();
         (most > limit).then(|| {
             format!(
-                "{} has {most} pods in {}, and {limit} are the most that it may have",
+                "topology domain {}={} has {most} pods, but the topology spread constraint allows at most {limit}",
                 self.axis.constraint.topology_key,
                 self.axis.values()[domain]
             )
@@ -149,11 +149,11 @@ fn excess(tallies: &[Tally<'_>]) -> Excess {
     (sum(true), sum(false))
 }
 
-/// Clusters that are alike are tried once, and at most so many that give and that take.
+/// Limits on the source and target clusters tried per move. Clusters whose cells are in the same domains count once.
 const GIVERS: usize = 32;
 const TAKERS: usize = 64;
 
-/// One side of a move: a cluster, and the cell that its scheduler would choose.
+/// The source or target of a move: a cluster, and the cell that its scheduler is predicted to choose.
 #[derive(Clone, Copy)]
 struct Side {
     cluster: usize,
@@ -164,14 +164,14 @@ struct Board<'a> {
     layout: &'a Layout,
     tallies: Vec<Tally<'a>>,
     replicas: Vec<u64>,
-    /// By cluster: its cells.
+    /// The cells of each cluster.
     cells: Vec<Vec<usize>>,
-    /// By cluster: replicas that it gained. None does both: that would be a move within it.
+    /// The net replicas gained by each cluster. No cluster both gains and loses, which would be a move within the cluster.
     gained: Vec<i64>,
 }
 
-/// Looks at how the replicas are spread over the chosen clusters, and for up to `few` moves that make it better. `keep`: no
-/// cluster gives up its last replica.
+/// Checks the spread of replicas over the selected clusters, and searches for up to `max_moves` moves that improve it. If
+/// `keep_last_replica` is set, no cluster gives up its last replica.
 pub(super) fn balance(layout: &Layout, chosen: &[Candidate<'_>], few: u64, keep: bool) -> Balance {
     let wish = layout.wish();
     let ground = layout.ground();
@@ -185,7 +185,7 @@ pub(super) fn balance(layout: &Layout, chosen: &[Candidate<'_>], few: u64, keep:
         .all()
         .map(|axis| Tally::new(wish.axes, axis, &replicas))
         .collect();
-    // Where a cluster is in one domain only, nobody has to tell where in it the pods are.
+    // Pod locations are not needed for a cluster that has no replicas, or whose cells are all in the same domains.
     let is_known = |(cells, told): (&Vec<usize>, &bool)| {
         let domain = |cell: usize| tallies.iter().map(move |tally| tally.domain[cell]);
         let mut cells = cells.iter();
@@ -220,7 +220,7 @@ pub(super) fn balance(layout: &Layout, chosen: &[Candidate<'_>], few: u64, keep:
 }
 
 impl Board<'_> {
-    /// Moves the replica that helps most. Whether one does.
+    /// Makes the move that reduces the excess most. Returns whether there was one.
     fn step(&mut self, keep: bool) -> bool {
         let before = excess(&self.tallies);
         if before == (0, 0) {
@@ -234,7 +234,7 @@ impl Board<'_> {
                 self.shift(to.cell, 1);
                 let after = excess(&self.tallies);
                 self.shift(to.cell, -1);
-                // A cluster that has the workload is better than one that has not, and the first than the others.
+                // On a tie, prefer a cluster that already has the workload, then the first one found.
                 let is_new = self.held(to.cluster) == 0;
                 if after < before && best.is_none_or(|(least, _, _)| (after, is_new) < least) {
                     best = Some(((after, is_new), *from, *to));
@@ -273,7 +273,7 @@ impl Board<'_> {
             .collect()
     }
 
-    /// Clusters whose next replica to go is in a domain that has too many.
+    /// Returns the clusters whose next replica to be removed is in a domain above its limit.
     fn givers(&self, keep: bool) -> Vec<Side> {
         let mut seen = BTreeSet::new();
         let gives =
@@ -291,7 +291,7 @@ impl Board<'_> {
             .collect()
     }
 
-    /// Clusters with room, each with the cell that its next replica comes to.
+    /// Returns the clusters with free capacity, each with the cell that its next replica is predicted to run in.
     fn takers(&self) -> Vec<Side> {
         let wish = self.layout.wish();
         let ground = self.layout.ground();
@@ -300,7 +300,7 @@ impl Board<'_> {
             .filter(|&cluster| self.gained[cluster] >= 0)
             .filter_map(|cluster| {
                 let cells = self.cells[cluster].iter().copied().filter(takes);
-                // Nodes that are there are filled before others come.
+                // Existing nodes are filled before an autoscaler adds new ones.
                 let cell = cells.min_by_key(|&cell| (!ground.there[cell], self.replicas[cell]))?;
                 Some(Side { cluster, cell })
             })
@@ -320,7 +320,7 @@ impl Board<'_> {
     }
 }
 
-/// In the order of names: that of the chosen clusters changes with their room.
+/// Computes [`Violation::cells`]. Cells are hashed in name order, because the order of clusters changes with their capacity.
 fn fingerprint(layout: &Layout) -> u64 {
     let mut hasher = DefaultHasher::new();
     let wish = layout.wish();

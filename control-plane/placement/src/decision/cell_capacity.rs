@@ -1,7 +1,7 @@
-//! The cells of the chosen clusters: what they are called, what they hold, and what they have room for.
+//! The cells of the selected clusters, with their labels, current replicas and capacity.
 //!
-//! A cluster whose nodes are reported has the cells that its agent tells. Of another one nothing is known but its zones:
-//! it is one cell in each of them, or one cell if it names none, and what it has and holds is taken to lie in them evenly.
+//! A cluster that reports its topology has the cells that its agent reports. Any other cluster is modelled as one cell per
+//! zone (or a single cell if it has no zones), with its capacity and replicas divided evenly among them.
 
 use std::collections::HashMap;
 
@@ -18,33 +18,33 @@ use crate::{
     topology_spread::{Labels, Node, nodes::Exclusion},
 };
 
-/// By cluster: where the pods of the workload are, as its agent reports it.
+/// The workload's pod count per cell, by cluster name, as the agents report it.
 pub type Held<'a> = &'a [(&'a str, &'a [CellPods])];
 
-/// All cells; each list has one entry per cell.
+/// A table of all cells. Each vector has one entry per cell, unless stated otherwise.
 #[derive(Debug, Default)]
 pub struct Ground {
-    /// With the labels that are asked about, and no others.
+    /// The cells as nodes of the spread engine, with only the labels that the constraints use.
     pub nodes: Vec<Node>,
-    /// Index of its cluster among the chosen.
+    /// The index of the cell's cluster among the selected clusters.
     pub cluster: Vec<usize>,
-    /// Replicas of the workload that it may hold, those included that it holds.
+    /// The replicas of the workload that the cell can hold, including its current ones.
     pub capacity: Vec<u64>,
-    /// Replicas of the workload that it holds.
+    /// The cell's current replicas of the workload.
     pub previous: Vec<u64>,
-    /// Why it gets no replica.
+    /// The reason, if any, why the cell must not get replicas.
     pub exclusions: Vec<Option<Exclusion>>,
-    /// Whether it has nodes, or what passes for them; others would come for pods.
+    /// Whether the cell's nodes exist or are assumed to. It is false for nodes that an autoscaler would add.
     pub there: Vec<bool>,
-    /// Whether the pods accept its labels.
+    /// Whether the cell matches the pods' node selector and required node affinity.
     pub accepted: Vec<bool>,
-    /// Whether they tolerate its taints.
+    /// Whether the pods tolerate the cell's taints.
     pub tolerated: Vec<bool>,
-    /// By cluster: whether its agent told where all of the replicas are.
+    /// One entry per cluster: whether its agent reported the cell of every replica.
     pub told: Vec<bool>,
 }
 
-/// Divides `total` by weights: each gets at most its weight as long as the weights suffice.
+/// Divides `total` in proportion to `weights`. No part exceeds its weight unless `total` exceeds their sum.
 fn apportion(total: u64, weights: &[u64]) -> Vec<u64> {
     let sum: u128 = weights.iter().map(|&weight| u128::from(weight)).sum();
     if sum == 0 {
@@ -55,7 +55,7 @@ fn apportion(total: u64, weights: &[u64]) -> Vec<u64> {
         u64::try_from(part).unwrap_or(u64::MAX)
     };
     let mut parts: Vec<u64> = weights.iter().map(|&weight| part(weight)).collect();
-    // Less than one for each is left over.
+    // Rounding down leaves less than one unit per part.
     let mut left = total - parts.iter().sum::<u64>();
     for (part, _) in parts
         .iter_mut()
@@ -69,8 +69,8 @@ fn apportion(total: u64, weights: &[u64]) -> Vec<u64> {
     parts
 }
 
-/// Where a cluster's replicas are: as they were seen, and the others evenly in the cells that are open to them, or in all
-/// if none is.
+/// Assigns a cluster's `own` replicas to cells: first as reported in `seen`, and the rest evenly to the `open` cells, or to
+/// all cells if none is open.
 fn settle(own: u64, seen: &[u64], open: &[bool]) -> Vec<u64> {
     let known = seen
         .iter()
@@ -91,7 +91,7 @@ fn settle(own: u64, seen: &[u64], open: &[bool]) -> Vec<u64> {
 }
 
 impl Ground {
-    /// Adds the cells of a cluster that holds `own` replicas, with these labels.
+    /// Adds the cells of a cluster that has `own` replicas. Only the label keys in `labels` are copied to the cells.
     pub fn add(
         &mut self,
         candidate: &Candidate<'_>,
@@ -107,7 +107,7 @@ impl Ground {
             Some(topology) => self.add_cells(cluster, topology, (room, own), held, labels, reach),
             None => false,
         };
-        // What a cluster holds that has no nodes any more, or none that is Ready, is still there.
+        // Replicas still count in a cluster that has lost all its nodes, or has no Ready node.
         if cluster.topology.is_none() || (self.nodes.len() == before && own > 0) {
             let room = if cluster.topology.is_none() { room } else { 0 };
             self.add_zones(cluster, room, own, labels);
@@ -115,7 +115,7 @@ impl Ground {
         self.told.push(told);
     }
 
-    /// By cell: replicas that agents report. Where they are is known as well as that of those which were given.
+    /// Returns the replicas that agents report, per cell. Each cluster's count is divided like its assigned replicas.
     pub fn reported(&self, chosen: &[Candidate<'_>], seen: &[(&str, i64)]) -> Vec<u64> {
         let seen: HashMap<&str, i64> = seen.iter().copied().collect();
         let mut reported = vec![0; self.cluster.len()];
@@ -174,7 +174,7 @@ impl Ground {
                 &place.into_iter().collect(),
                 labels,
             );
-            // It holds what it holds, however its room was reckoned.
+            // Capacity never falls below the current replicas, whatever the estimate says.
             self.capacity.push(room[at].max(own[at]));
             self.previous.push(own[at]);
             self.exclusions.push(None);
@@ -184,7 +184,7 @@ impl Ground {
         }
     }
 
-    /// Whether the agent told where all replicas are.
+    /// Adds a cluster's reported cells. Returns whether the agent reported the cell of every replica.
     fn add_cells(
         &mut self,
         cluster: &ClusterView,
@@ -198,7 +198,7 @@ impl Ground {
             let pods = held.iter().find(|pods| pods.cell == name);
             pods.map_or(0, |pods| u64::try_from(pods.pods).unwrap_or(0))
         };
-        // A cell without a node that is Ready is no place, unless pods are there.
+        // Skip cells that have no Ready node, no node that an autoscaler could add, and none of the workload's pods.
         let cells: Vec<_> = topology
             .cells
             .iter()
@@ -229,7 +229,7 @@ impl Ground {
         }
         let seen: Vec<u64> = cells.iter().map(|(_, seen)| *seen).collect();
         let previous = settle(own, &seen, &open);
-        // The cluster as a whole is reckoned by the sizes of its nodes: its cells have no more room than it has.
+        // The cluster-wide estimate uses resource models and reservations, so it caps the sum over the cells.
         let fresh = available.saturating_sub(own);
         let whole = rooms
             .iter()
@@ -241,7 +241,7 @@ impl Ground {
             self.push(cluster, Some(&cell.name), &cell.labels, labels);
             self.previous.push(previous[at]);
             self.capacity.push(previous[at].saturating_add(rooms[at]));
-            // A taint or a label that came later drives nothing away.
+            // A taint or label change does not evict replicas that are already there.
             if previous[at] > 0 {
                 self.exclusions[start + at] = None;
             }

@@ -1,7 +1,7 @@
-//! Topology spread constraints over the clusters of a fleet.
+//! Applies topology spread constraints across the clusters of a fleet.
 //!
-//! They are laid over the cells of the clusters ([`super::cell_capacity`]). A cell has the labels of its nodes and of its cluster,
-//! and says where it is: cluster, provider, region and zone.
+//! The unit of placement is a cell: a group of similar nodes in one cluster ([`super::cell_capacity`]). A cell has the labels
+//! of its nodes and of its cluster, plus well-known labels for its cluster, provider, region and zone.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -33,51 +33,51 @@ use crate::{
     },
 };
 
-/// Which cluster a cell belongs to.
+/// The topology key for a cell's cluster.
 pub const CLUSTER: &str = "topology.evenkeel.io/cluster";
-/// Its provider.
+/// The topology key for a cell's provider.
 pub const PROVIDER: &str = "topology.evenkeel.io/provider";
-/// Its region.
+/// The topology key for a cell's region.
 pub const REGION: &str = "topology.kubernetes.io/region";
-/// Its zone.
+/// The topology key for a cell's zone.
 pub const ZONE: &str = "topology.kubernetes.io/zone";
 
-/// What is known of a template's pods.
+/// The parts of a workload's pod template that topology spread reads.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Pod {
-    /// Their labels.
+    /// The pods' labels.
     pub labels: Labels,
-    /// Constraints of their own; they count when the policy says so.
+    /// The pods' own constraints. They apply only if the policy sets `inheritTopologySpreadConstraints`.
     pub constraints: Vec<TopologySpreadConstraint>,
-    /// A Service, ReplicaSet, StatefulSet or ReplicationController selects them, so that default constraints apply.
+    /// Whether a Service, ReplicaSet, StatefulSet or ReplicationController selects the pods, so that defaults can apply.
     pub selected: bool,
 }
 
-/// The constraints that hold for a workload.
+/// The effective topology spread constraints of a workload.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Constraints {
-    /// In their order.
+    /// The constraints, in the order in which they were declared.
     pub list: Vec<TopologySpreadConstraint>,
-    /// Whether a cell must have the keys of all soft ones to be preferred: not so for built-in defaults.
+    /// Whether a cell needs the keys of all soft constraints to be scored. It is false for the built-in defaults.
     pub need_all_keys: bool,
-    /// Nobody gave them for this workload.
+    /// Whether these are default constraints rather than those of the policy or the pod template.
     pub by_default: bool,
 }
 
-/// Why replicas have no place.
+/// Replicas that cannot be placed under the topology spread constraints, and why.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NoPlace {
-    /// How many.
+    /// The number of replicas that cannot be placed.
     pub unplaced: u64,
-    /// Of how many.
+    /// The desired number of replicas.
     pub replicas: u64,
-    /// Reasons, with how many cells each keeps them off.
+    /// Each reason, with the number of cells that it rules out.
     pub reasons: BTreeMap<String, usize>,
-    /// It would take too long to find out.
+    /// Whether planning stopped at its work limit.
     pub gave_up: bool,
 }
 
-/// Reasons that are named.
+/// The largest number of reasons listed in a message.
 const NAMED: usize = 4;
 
 impl fmt::Display for NoPlace {
@@ -88,13 +88,16 @@ impl fmt::Display for NoPlace {
             reasons,
             gave_up,
         } = self;
-        write!(f, "{unplaced} of {replicas} replicas have no place")?;
+        write!(
+            f,
+            "{unplaced} of {replicas} replicas cannot be placed under the topology spread constraints"
+        )?;
         if *gave_up {
-            return f.write_str(": too many constraints, places and replicas at once.");
+            return f.write_str(": the scheduler reached its work limit; use fewer constraints, clusters or replicas.");
         }
         let mut separator = ": ";
         for (reason, places) in reasons.iter().take(NAMED) {
-            write!(f, "{separator}{places} place(s): {reason}")?;
+            write!(f, "{separator}{places} group(s) of nodes {reason}")?;
             separator = ", ";
         }
         if reasons.len() > NAMED {
@@ -104,9 +107,9 @@ impl fmt::Display for NoPlace {
     }
 }
 
-/// The constraints that hold for a workload: those of the policy, and, if it says so, those of the template that the
-/// policy has none of the same key and action for. Where it says so and there are none at all, the defaults hold, as they
-/// do in a cluster for pods without any.
+/// Returns a workload's effective constraints: those of the policy and, with `inheritTopologySpreadConstraints`, those of the
+/// pod template whose `topologyKey` and `whenUnsatisfiable` the policy does not use. If the policy inherits and there are no
+/// constraints at all, the defaults apply, as they do in kube-scheduler.
 pub fn constraints(placement: &Placement, pod: Option<&Pod>, defaults: &Defaults) -> Constraints {
     let mut list = placement.topology_spread_constraints.clone();
     let inherits = pod.filter(|_| placement.inherit_topology_spread_constraints);
@@ -133,7 +136,7 @@ pub fn constraints(placement: &Placement, pod: Option<&Pod>, defaults: &Defaults
     }
 }
 
-/// The cells of the chosen clusters with the constraints laid over them.
+/// The cells of the selected clusters, with the constraints resolved against them.
 #[derive(Debug)]
 pub struct Layout {
     places: Places,
@@ -143,7 +146,7 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// Lays out what is asked for.
+    /// Builds the cells of the selected clusters for a scheduling request.
     pub fn new(
         demand: Demand<'_>,
         chosen: &[Candidate<'_>],
@@ -199,7 +202,7 @@ impl Layout {
         }
     }
 
-    /// What the spread engine is asked.
+    /// Returns the request for the topology spread engine.
     pub fn wish(&self) -> Wish<'_> {
         Wish {
             axes: &self.axes,
@@ -211,18 +214,18 @@ impl Layout {
         }
     }
 
-    /// The cells, with the labels that the constraints ask about.
+    /// Returns the cells, with the labels that the constraints use.
     pub fn nodes(&self) -> &[Node] {
         self.places.nodes()
     }
 
-    /// What each cell belongs to and holds.
+    /// Returns the table with each cell's cluster, replicas and capacity.
     pub fn ground(&self) -> &Ground {
         &self.ground
     }
 }
 
-/// Spreads replicas over the cells of the chosen clusters. What is placed stays, even if some replicas have no place.
+/// Spreads replicas over the cells of the selected clusters. If only some fit, returns that partial assignment.
 pub fn spread(
     demand: Demand<'_>,
     chosen: &[Candidate<'_>],
@@ -268,7 +271,7 @@ pub fn spread(
     }
 }
 
-/// The clusters that replicas in these cells make, sorted by name.
+/// Sums replicas per cell into replicas per cluster, sorted by cluster name.
 pub(super) fn targets(
     chosen: &[Candidate<'_>],
     cluster: &[usize],
@@ -289,8 +292,8 @@ pub(super) fn targets(
         .collect()
 }
 
-/// In a policy a constraint without a selector counts the workload's own replicas: a policy is for many workloads, and
-/// cannot name the labels of each.
+/// Resolves a constraint. Unlike in Kubernetes, one without a selector counts the workload's own replicas, because a policy
+/// covers many workloads and cannot list the labels of each.
 fn applied(given: &TopologySpreadConstraint, labels: &Labels) -> Constraint {
     if given.label_selector.is_some() {
         return Constraint::new(given, labels);

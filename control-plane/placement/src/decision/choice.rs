@@ -1,4 +1,4 @@
-//! From the clusters that may get a workload to those that do, and how many replicas each.
+//! Selects among the eligible clusters and assigns replicas to them.
 
 use std::collections::HashMap;
 
@@ -26,39 +26,39 @@ use crate::{
     fleet::ClusterView,
 };
 
-/// Why candidates do not do.
+/// The reason why the eligible clusters cannot satisfy a placement.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The groups that are asked for cannot be had.
+    /// The `spreadConstraints` cannot be satisfied.
     #[error("{0}.")]
     Groups(#[from] SelectError),
     /// The replicas cannot be divided.
     #[error("{0}")]
     Division(#[from] DivisionError),
-    /// No replica has a place under the topology spread constraints.
+    /// No replica can be placed under the topology spread constraints.
     #[error("{0}")]
     Spread(NoPlace),
 }
 
-/// What was chosen.
+/// An assignment of replicas to clusters.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Choice {
-    /// Sorted by name.
+    /// The target clusters, sorted by name.
     pub clusters: Vec<TargetCluster>,
-    /// Replicas that have no place, and why.
+    /// The replicas that could not be placed, if any, and why.
     pub short: Option<NoPlace>,
 }
 
-/// The score of a cluster that has the workload.
+/// The score of a cluster that already has the workload.
 const HERE: i64 = 100;
 
-/// Room that is no limit.
+/// The capacity value that stands for "unlimited".
 pub(super) const ANY: i64 = i32::MAX as i64;
 
-/// Chooses among clusters that may get it, each with its tier of overflow.
+/// Selects among the eligible clusters, each given with its overflow tier, and assigns replicas.
 ///
-/// What runs stays where it is as long as it may be there and the constraints are kept. How it comes about is written
-/// down in `told`, if that is given.
+/// Running replicas stay in their clusters as long as those are eligible and the constraints are satisfied. The reasoning is
+/// recorded in `term_explanation`, if that is given.
 pub fn choose(
     asked: &Asked<'_>,
     fit: &[(&ClusterView, u32)],
@@ -87,7 +87,7 @@ pub fn choose(
     })
 }
 
-/// Replicas by cluster, as they are now.
+/// Returns the current replicas of each cluster.
 fn own(demand: Demand<'_>) -> impl Iterator<Item = (&str, i64)> {
     let targets = demand.previous.iter();
     targets.map(|target| (target.name.as_str(), i64::from(target.replicas.max(0))))
@@ -97,12 +97,12 @@ fn own(demand: Demand<'_>) -> impl Iterator<Item = (&str, i64)> {
 pub(super) struct Chosen<'a> {
     pub demand: Demand<'a>,
     pub clusters: Vec<Candidate<'a>>,
-    /// None: replicas are not spread.
+    /// The topology spread constraints; empty if replicas are divided instead.
     pub constraints: Constraints,
 }
 
 impl<'a> Chosen<'a> {
-    /// As the constraints on groups of clusters want it.
+    /// Selects clusters according to the placement's `spreadConstraints`.
     pub fn new(
         asked: &Asked<'a>,
         fit: &[(&'a ClusterView, u32)],
@@ -120,15 +120,15 @@ impl<'a> Chosen<'a> {
         let own: HashMap<&str, i64> = own(demand).collect();
         let own = |cluster: &ClusterView| own.get(cluster.name.as_str()).copied();
         let seen: HashMap<&str, i64> = asked.seen.iter().copied().collect();
-        // As in `fleet::prefetch`: the last decision changed these, likely on another processor.
+        // Prefetch, as in `fleet::prefetch`: the previous decision changed these entries, probably on another CPU.
         if let Some(others) = asked.others.filter(|_| counts) {
             for (name, taken) in others.taken.iter().take(fit.len()) {
                 std::hint::black_box((name.bytes().next(), taken.pods()));
             }
         }
         let mut reach = Reach::new(binding.replica_requirements.as_ref());
-        // Room that the agent reports, less the replicas that were not there when it did, the workload's own and others'; and, where it is looked at cell by
-        // cell, that of nodes which would come for pods.
+        // Available capacity is the reported capacity minus the replicas, of this or other workloads, that the report does not
+        // include yet. With topology spread, it also includes nodes that an autoscaler would add.
         let mut room = |cluster: &ClusterView| {
             if !counts {
                 return ANY;

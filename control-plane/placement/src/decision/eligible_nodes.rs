@@ -1,7 +1,7 @@
-//! Which nodes of a cluster a pod may be on, and the room that there is for it there.
+//! Filters a cluster's cells by node selector, node affinity and taints, and estimates the capacity of those that pass.
 //!
-//! An agent reports few labels of its nodes. What a pod asks of others is not held against a cell: the scheduler of the
-//! member knows better.
+//! An agent reports only a few node labels. A requirement on any other label never excludes a cell, and is left to the
+//! member's scheduler.
 
 use evenkeel_shared::{binding::ReplicaRequirements, taint};
 use k8s_openapi::api::core::v1::{
@@ -16,20 +16,20 @@ use crate::{
     topology_spread::affinity::NodeAffinity,
 };
 
-/// What a workload's pods ask of their nodes.
+/// The node requirements of a workload's pods.
 #[derive(Debug)]
 pub struct Reach<'a> {
     requirements: Option<&'a ReplicaRequirements>,
     replica: Replica<'a>,
     tolerations: &'a [Toleration],
-    /// The labels that its selector and its required affinity speak of.
+    /// The label keys used by the node selector and the required node affinity.
     labels: Vec<&'a str>,
-    /// What is left of them, by the labels of which nothing is known: most cells are alike in that.
+    /// A cache of the affinity that remains for each set of unreported label keys. Most cells share one set.
     known: Vec<(Vec<&'a str>, NodeAffinity)>,
 }
 
 impl<'a> Reach<'a> {
-    /// By what one replica needs.
+    /// Creates the filter from the requirements of one replica.
     pub fn new(needs: Option<&'a ReplicaRequirements>) -> Self {
         let claim = needs.and_then(|needs| needs.node_claim.as_ref());
         let terms = claim
@@ -52,7 +52,7 @@ impl<'a> Reach<'a> {
         }
     }
 
-    /// Whether the labels of a cell are as the pods want them, as far as they are known.
+    /// Returns whether a cell's labels, as far as they are reported, match the node selector and node affinity.
     pub fn accepts(&mut self, topology: &Topology, cell: &Cell) -> bool {
         if self.labels.is_empty() {
             return true;
@@ -68,7 +68,7 @@ impl<'a> Reach<'a> {
         self.known[place].1.accepts(&cell.labels)
     }
 
-    /// What the pods ask of labels other than these.
+    /// Builds the node affinity without the requirements on the `unknown` label keys.
     fn affinity(&self, unknown: &[&str]) -> NodeAffinity {
         let claim = self
             .requirements
@@ -79,7 +79,7 @@ impl<'a> Reach<'a> {
         let is_known = |label: &str| !unknown.contains(&label);
         let selector = claim.node_selector.iter();
         let selector = selector.filter(|(label, _)| is_known(label));
-        // One term of which nothing is known may hold everywhere, and one is enough.
+        // Terms are ORed, so a term that uses only unreported labels may match any node and disables the affinity.
         let terms = claim.hard_node_affinity.as_ref().and_then(|affinity| {
             let terms = affinity.node_selector_terms.iter();
             terms
@@ -101,18 +101,18 @@ impl<'a> Reach<'a> {
         })
     }
 
-    /// The first taint of a cell that keeps the pods off.
+    /// Returns the first taint of a cell that the pods do not tolerate.
     pub fn taint<'b>(&self, cell: &'b Cell) -> Option<&'b Taint> {
         taint::first_untolerated(&cell.taints, self.tolerations)
     }
 
-    /// Replicas that the Ready nodes of a cell have room for.
+    /// Returns how many replicas fit in a cell: on its Ready nodes, plus on nodes that an autoscaler would add.
     pub fn room_of(&mut self, cell: &Cell) -> i64 {
         capacity::room(Some(&cell.resources), &mut self.replica).saturating_add(cell.potential)
     }
 
-    /// Replicas that a cluster has room for on nodes that the pods may be on, less what others were given and it has not
-    /// reported.
+    /// Returns how many replicas fit on the eligible nodes of a cluster, after subtracting the capacity that is reserved for
+    /// other workloads.
     pub fn room(&mut self, cluster: &ClusterView, taken: Option<&Taken>) -> i64 {
         let whole = capacity::left(cluster.resources.as_deref(), &mut self.replica, taken);
         let Some(topology) = &cluster.topology else {
@@ -133,7 +133,7 @@ impl<'a> Reach<'a> {
     }
 }
 
-/// A term without what is not known; `None` if nothing is left of it.
+/// Removes a term's requirements on unreported labels and on fields. Returns `None` if no requirement remains.
 fn known_part(
     term: &NodeSelectorTerm,
     is_known: impl Fn(&str) -> bool,
@@ -145,7 +145,7 @@ fn known_part(
         .filter(|expression| is_known(&expression.key))
         .cloned()
         .collect();
-    // One that was empty from the start matches nothing, and stays so.
+    // A term that was empty to begin with matches no node, and must keep doing so.
     let is_open = known.is_empty() && !(given.is_empty() && names.is_empty());
     (!is_open).then_some(NodeSelectorTerm {
         match_expressions: Some(known),

@@ -1,6 +1,6 @@
-//! How a decision came about: every cluster with what speaks for or against it.
+//! The explanation of a scheduling decision: the outcome for every cluster.
 //!
-//! The stages that decide write it down while they do, if somebody asks. There is no second opinion that could differ.
+//! The scheduling stages record it on request while they run, so it cannot disagree with the decision.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,72 +11,72 @@ use crate::{
     topology_spread::explain::ConstraintReport,
 };
 
-/// Everything that was looked at.
+/// A record of everything that the scheduler evaluated for one decision.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Account {
-    /// The affinity terms that were tried, in their order. Where one was taken it is the last.
+    /// The affinity terms that were tried, in order. If one succeeded, it is the last.
     pub terms: Vec<Term>,
 }
 
-/// One choice of clusters.
+/// The result of trying one affinity term.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Term {
-    /// Its name; empty when the placement has no terms.
+    /// The term's name; empty if the placement has no `clusterAffinities`.
     pub name: String,
-    /// Why it does not do; `None`: it was taken.
+    /// The reason why the term failed, or `None` if it succeeded.
     pub refusal: Option<String>,
-    /// Every cluster of the fleet.
+    /// The result for every cluster of the fleet.
     pub clusters: Vec<Verdict>,
-    /// The topology spread constraints under the decision.
+    /// The state of the topology spread constraints under the planned assignment.
     pub planned: Vec<ConstraintReport>,
-    /// The same under what the agents report.
+    /// The state of the same constraints under the replicas that agents report.
     pub actual: Vec<ConstraintReport>,
 }
 
-/// One cluster.
+/// The scheduling result for one cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Verdict {
-    /// Its name.
+    /// The cluster's name.
     pub cluster: String,
-    /// Replicas that it could hold, those included that it holds; `None`: nobody asked.
+    /// The replicas that the cluster can hold, including its current ones; `None` if capacity was not evaluated.
     pub room: Option<i64>,
-    /// What speaks for or against it.
+    /// Whether the cluster was chosen, or why not.
     pub answer: Answer,
 }
 
-/// What speaks for or against a cluster.
+/// Whether a cluster was chosen, or why not.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Answer {
-    /// It gets so many replicas; 0 for what has none.
+    /// The cluster gets this many replicas; 0 for a resource without replicas.
     Chosen(i32),
-    /// It may not get it.
+    /// The cluster is not eligible.
     Rejected(Rejection),
-    /// It may, and others suit the constraints on groups of clusters better.
+    /// The cluster is eligible, but the `spreadConstraints` selected others.
     LeftOut,
-    /// It may, and has no room for a replica.
+    /// The cluster is eligible, but has no capacity for a replica.
     Full,
-    /// It may, and all replicas went to others.
+    /// The cluster is eligible, but all replicas were assigned to others.
     Spare,
-    /// It may, and all that may do not do together.
+    /// The cluster is eligible, but the eligible clusters together cannot satisfy the placement.
     TooFew,
 }
 
 impl Answer {
-    /// In words; those against it come behind a number of clusters.
+    /// Returns the message. Except for `Chosen`, it starts with `cluster(s)` and reads correctly for one cluster or many.
     pub fn text(&self) -> String {
         match self {
             Self::Chosen(_) => "chosen".into(),
             Self::Rejected(rejection) => rejection.text(),
-            Self::LeftOut => "cluster(s) were left out by the spread constraints".into(),
-            Self::Full => "cluster(s) had no room for a replica".into(),
-            Self::Spare => "cluster(s) got no share of the replicas".into(),
-            Self::TooFew => "cluster(s) may get it, and do not do together".into(),
+            Self::LeftOut => "cluster(s) did not get selected under the policy's spreadConstraints".into(),
+            Self::Full => "cluster(s) had insufficient capacity for one replica".into(),
+            Self::Spare => "cluster(s) received no replicas because all were assigned to other clusters".into(),
+            Self::TooFew => "cluster(s) passed the filters, but the eligible clusters together cannot satisfy the placement".into(),
         }
     }
 }
 
 impl Account {
-    /// One more term is tried.
+    /// Starts recording the next affinity term.
     pub(super) fn begin(&mut self, name: &str) -> &mut Term {
         self.terms.push(Term {
             name: name.to_owned(),
@@ -96,7 +96,7 @@ impl Term {
         });
     }
 
-    /// Those that may get it, and those of them that the constraints on groups leave over.
+    /// Records the eligible clusters, and which of them the `spreadConstraints` selected.
     pub(super) fn choose(&mut self, candidates: &[Candidate<'_>], chosen: &[Candidate<'_>]) {
         let chosen: BTreeSet<&str> = chosen.iter().map(|one| &*one.cluster.name).collect();
         let verdict = |candidate: &Candidate<'_>| {
@@ -114,7 +114,7 @@ impl Term {
         self.clusters.extend(candidates.iter().map(verdict));
     }
 
-    /// Nobody gets anything.
+    /// Records that the term failed, so that no cluster is chosen.
     pub(super) fn refuse(&mut self, why: &str) {
         self.refusal = Some(why.to_owned());
         for verdict in &mut self.clusters {
@@ -125,7 +125,7 @@ impl Term {
         self.assign(&[]);
     }
 
-    /// Who gets how much.
+    /// Records the replicas assigned to each cluster.
     pub(super) fn assign(&mut self, targets: &[TargetCluster]) {
         let targets: BTreeMap<&str, i32> = targets
             .iter()

@@ -1,10 +1,10 @@
-//! Which clusters get a workload, and how many replicas each.
+//! The scheduler's entry point: decides which clusters get a workload, and how many replicas each.
 //!
-//! - [`choice`]: among the clusters that may get it: groups, then division or spread
-//! - [`cells`]: topology spread constraints over clusters; [`cell_capacity`]: the cells that these have
-//! - [`balance`]: how the pods that run are spread over them
-//! - [`eligible_nodes`]: which of a cluster's nodes the pods may be on
-//! - [`outcome`]: what it comes to, in words; [`explanation`]: how it came about
+//! - [`choice`]: selection among the eligible clusters, then replica division or topology spread
+//! - [`cells`]: topology spread constraints across clusters; [`cell_capacity`]: the cells of those clusters
+//! - [`balance`]: checks the spread of running pods and proposes moves
+//! - [`eligible_nodes`]: the nodes of a cluster that the pods can run on
+//! - [`outcome`]: the decision and its messages; [`explanation`]: the outcome for every cluster
 
 pub mod balance;
 pub mod cell_capacity;
@@ -37,42 +37,42 @@ use crate::{
     topology_spread::defaults::{Defaults, NONE},
 };
 
-/// Something that the policy names is not there yet.
+/// A reason to postpone scheduling: an object that the policy refers to does not exist yet.
 #[derive(Clone, Copy, Debug)]
 pub struct Wait<'a> {
-    /// For the Scheduled condition, in CamelCase.
+    /// The CamelCase reason for the Scheduled condition.
     pub reason: &'static str,
-    /// In words.
+    /// The message for the Scheduled condition.
     pub why: &'a str,
 }
 
-/// What is asked for.
+/// The input for scheduling one binding.
 #[derive(Clone, Copy, Debug)]
 pub struct Asked<'a> {
-    /// The binding.
+    /// The spec of the binding to schedule.
     pub binding: &'a ResourceBindingSpec,
-    /// The affinity term that its clusters were chosen by.
+    /// The name of the affinity term that the current clusters were chosen by.
     pub affinity_in_use: &'a str,
-    /// Somebody asked for a decision from scratch.
+    /// Whether rescheduling from scratch was requested, ignoring the current assignment.
     pub fresh: bool,
-    /// Replicas by cluster that their agents have seen, and so counted in what they report of their room.
+    /// The replicas that each cluster's agent has observed, and therefore includes in its resource summary.
     pub seen: &'a [(&'a str, i64)],
-    /// By cluster: the cells that its pods are in, as agents report them.
+    /// The cells that the workload's pods run in, by cluster, as agents report them.
     pub held: Held<'a>,
-    /// Its pods; `None` for what has none.
+    /// The workload's pod template; `None` for a resource without pods.
     pub pod: Option<&'a Pod>,
-    /// The constraints of workloads that have none.
+    /// The default topology spread constraints, for workloads that have none.
     pub defaults: &'a Defaults,
-    /// What other workloads hold; `None`: it is alone.
+    /// The reservations and affinity groups of other workloads; `None` to ignore them.
     pub others: Option<&'a reservations::Others>,
-    /// Why nothing new may be placed yet.
+    /// The reason, if any, why scheduling must be postponed.
     pub held_back: Option<Wait<'a>>,
-    /// Somebody wants to know how it comes about.
+    /// Whether to record a [`DecisionExplanation`].
     pub accounted: bool,
 }
 
 impl<'a> Asked<'a> {
-    /// A binding by itself, which was never decided on.
+    /// Creates a request for a binding alone, without scheduling history, reports or other workloads.
     pub fn of(binding: &'a ResourceBindingSpec) -> Self {
         Self {
             binding,
@@ -89,14 +89,14 @@ impl<'a> Asked<'a> {
     }
 }
 
-/// Places a binding.
+/// Schedules a binding.
 ///
-/// 1. What waits for something, is suspended, or is another scheduler's: the clusters stay as they are.
-/// 2. Affinity terms are tried in order, from the one in use on (all of them when a decision from scratch is asked for);
-///    the first that does counts: it has candidates, in the groups that are asked for, with room for all replicas.
-/// 3. Replicas are copied, divided or spread ([`choice`]).
-/// 4. Nothing does: the clusters stay as they are. A running workload is never left without one.
-/// 5. A cluster that is gone or going is dropped in every case: nothing runs there any more.
+/// 1. If scheduling is postponed or suspended, or the binding names another scheduler, the current clusters are kept.
+/// 2. Affinity terms are tried in order, starting with the one in use (or the first, when rescheduling from scratch). The
+///    first term wins whose eligible clusters satisfy the `spreadConstraints` and have capacity for the replicas.
+/// 3. Replicas are duplicated, divided or spread ([`choice`]).
+/// 4. If no term succeeds, the current clusters are kept, so that a running workload is never left without a cluster.
+/// 5. In every case, a cluster that is deleted or being deleted is dropped.
 pub fn decide(asked: Asked<'_>, fleet: &[impl Borrow<ClusterView>]) -> Decision {
     let Asked {
         binding,
@@ -130,7 +130,10 @@ pub fn decide(asked: Asked<'_>, fleet: &[impl Borrow<ClusterView>]) -> Decision 
     ) {
         return stay(
             reason::SUSPENDED,
-            format!("scheduling is left to {:?}", binding.scheduler_name),
+            format!(
+                "scheduling is left to the scheduler {:?} (spec.schedulerName)",
+                binding.scheduler_name
+            ),
         );
     }
     if let Some(Wait { reason, why }) = held_back {
@@ -194,7 +197,7 @@ pub fn decide(asked: Asked<'_>, fleet: &[impl Borrow<ClusterView>]) -> Decision 
         }
     }
     if !standing.is_empty() {
-        message = format!("{message} The last placement stays.");
+        message = format!("{message} The previous placement is kept.");
     }
     Decision {
         tally,
@@ -225,8 +228,8 @@ fn done(choice: Choice, term: &str, tally: Tally, account: Option<Box<Account>>)
     decision
 }
 
-/// How the pods of a binding are spread over the clusters that it may be in, and up to `few` moves that make it better.
-/// Constraints that nobody gave for this workload are not looked at.
+/// Checks the topology spread of a binding's running pods over its eligible clusters, and proposes up to `max_moves` moves
+/// that improve it. Default constraints are not checked.
 pub fn balance(asked: Asked<'_>, fleet: &[impl Borrow<ClusterView>], few: u64) -> Balance {
     let binding = asked.binding;
     let Some(placement) = &binding.placement else {
@@ -264,7 +267,7 @@ pub fn balance(asked: Asked<'_>, fleet: &[impl Borrow<ClusterView>], few: u64) -
     balance::balance(&layout, &chosen.clusters, few, keep)
 }
 
-/// The clusters of a binding that are still there.
+/// Returns the binding's target clusters that still exist and are not being deleted, sorted by name.
 pub fn standing(
     binding: &ResourceBindingSpec,
     fleet: &[impl Borrow<ClusterView>],
@@ -288,13 +291,13 @@ pub fn standing(
     standing
 }
 
-/// One choice of clusters: those of an affinity first, then those of its overflow terms. No affinity takes all.
+/// An affinity term with its tiers: its own affinity, then its `overflowAffinities`. A `None` tier matches all clusters.
 struct Term<'a> {
     name: &'a str,
     tiers: Vec<Option<&'a ClusterAffinity>>,
 }
 
-/// The affinity terms to try, in order: from the one in use on, or all of them when that one is unknown.
+/// Returns the affinity terms to try: from the one in use onward, or all if that one is unknown or `fresh` is set.
 fn terms<'a>(placement: &'a Placement, in_use: &str, fresh: bool) -> Vec<Term<'a>> {
     if placement.cluster_affinities.is_empty() {
         return vec![Term {

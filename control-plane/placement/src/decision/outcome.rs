@@ -1,4 +1,4 @@
-//! What a decision comes to, and how it is said.
+//! The result of scheduling a binding, and the messages that describe it.
 
 use std::collections::BTreeMap;
 
@@ -9,49 +9,49 @@ use crate::candidates::{Rejection, reasons};
 
 /// The reasons of the Scheduled condition.
 pub mod reason {
-    /// Placed.
+    /// The binding was scheduled.
     pub const SUCCESS: &str = evenkeel_shared::well_known::REASON_SCHEDULED;
-    /// No cluster may get it.
+    /// No cluster is eligible.
     pub const NO_CLUSTER_FIT: &str = evenkeel_shared::well_known::REASON_NO_CLUSTER_FIT;
-    /// The clusters that may get it do not do: too few groups, too little room, no place under the constraints.
+    /// The eligible clusters cannot satisfy the placement: too few groups, too little capacity, or topology spread.
     pub const UNSCHEDULABLE: &str = "Unschedulable";
-    /// Its placement is suspended, or left to another scheduler.
+    /// Scheduling is suspended, or the binding names another scheduler.
     pub const SUSPENDED: &str = "SuspendScheduling";
 }
 
-/// What was decided of a binding.
+/// The scheduling decision for a binding.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decision {
-    /// The clusters from now on, sorted by name.
+    /// The new target clusters, sorted by name.
     pub clusters: Vec<TargetCluster>,
-    /// Whether that is what the placement asks for.
+    /// Whether these clusters fully satisfy the placement.
     pub scheduled: bool,
-    /// One of [`reason`].
+    /// The reason for the Scheduled condition: one of [`reason`], or that of a [`super::WaitReason`].
     pub reason: &'static str,
-    /// In words.
+    /// The message for the Scheduled condition.
     pub message: String,
-    /// The affinity term that was used; empty when there are none.
+    /// The name of the affinity term that was used; empty if the placement has none.
     pub affinity_name: String,
-    /// How often each reason kept a cluster out, and how many may get it.
+    /// The numbers of eligible and rejected clusters.
     pub tally: Tally,
-    /// How it came about, if that was asked for.
+    /// The explanation, if the request asked for one.
     pub account: Option<Box<Account>>,
 }
 
-/// The clusters that were looked at last, in numbers.
+/// The result of the filter stage for the last affinity term tried.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// Those that may get the workload.
+    /// The number of eligible clusters.
     pub fit: usize,
-    /// Those that may not, by reason.
+    /// The number of rejected clusters, by reason.
     pub rejected: BTreeMap<Rejection, usize>,
 }
 
-/// Clusters that are named in one line.
+/// The largest number of clusters listed by name in a message.
 const NAMED: usize = 5;
 
 impl Decision {
-    /// Where it is, in one line: it changes with the decision and with nothing else.
+    /// Describes the placement in one line. The text changes only when the target clusters or their replicas do.
     pub fn placement(&self) -> String {
         let replicas: i64 = self
             .clusters
@@ -80,7 +80,7 @@ impl Decision {
         }
     }
 
-    /// Why the other clusters were not chosen, in one line; empty when there are none.
+    /// Describes in one line why the other clusters were not chosen. Returns an empty string if there are none.
     pub fn against(&self) -> String {
         let spare = self.tally.fit.saturating_sub(self.clusters.len());
         let mut against = Vec::new();
@@ -88,7 +88,7 @@ impl Decision {
             against.push(reasons(&self.tally.rejected));
         }
         if spare > 0 {
-            against.push(format!("{spare} cluster(s) were not needed"));
+            against.push(format!("{spare} cluster(s) were eligible but not needed"));
         }
         if against.is_empty() {
             return String::new();

@@ -1,4 +1,4 @@
-//! The strategies of a policy: all to each, by fixed weights, by what is free, or in as few clusters as will do.
+//! Karmada's replica scheduling strategies: Duplicated, Weighted (static or dynamic) and Aggregated.
 
 use std::{
     cmp::Reverse,
@@ -16,35 +16,35 @@ use super::{
 };
 use crate::{affinity, fleet::ClusterView};
 
-/// A cluster that was chosen.
+/// A selected cluster that can receive replicas.
 #[derive(Clone, Copy, Debug)]
 pub struct Candidate<'a> {
     /// The cluster.
     pub cluster: &'a ClusterView,
-    /// How many more replicas it takes.
+    /// The number of additional replicas that fit in the cluster.
     pub allocatable: i64,
-    /// 0 for the clusters of the affinity itself, 1 and up for those of its overflow terms, in order.
+    /// The overflow tier: 0 if the cluster matches the affinity itself, 1 and up for the `overflowAffinities`.
     pub tier: u32,
 }
 
-/// What is to be divided.
+/// The replicas to divide, and the strategy to divide them by.
 #[derive(Clone, Copy, Debug)]
 pub struct Demand<'a> {
-    /// The replicas of the template.
+    /// The desired replicas of the resource template.
     pub replicas: i64,
-    /// `None`: each cluster gets all of them.
+    /// The policy's `replicaScheduling`. With `None`, each cluster gets all replicas.
     pub strategy: Option<&'a ReplicaSchedulingStrategy>,
-    /// Where they are now.
+    /// The current assignment.
     pub previous: &'a [TargetCluster],
-    /// Breaks ties.
+    /// The template's UID, which breaks ties.
     pub uid: &'a str,
-    /// Somebody asked for a division from scratch, regardless of where the replicas are now.
+    /// Whether to divide from scratch, ignoring the current assignment.
     pub fresh: bool,
 }
 
 impl<'a> Demand<'a> {
-    /// What a binding asks for. What has no replicas, or more than one component, is not divided: it goes as a whole, so
-    /// every candidate gets it.
+    /// Reads the request from a binding. A resource without replicas, or with more than one component, is not divided, and
+    /// every candidate gets all of it.
     pub fn of(binding: &'a ResourceBindingSpec, fresh: bool) -> Self {
         let is_workload = binding.replicas > 0 || binding.replica_requirements.is_some();
         let divisible = is_workload && binding.components.len() <= 1;
@@ -63,24 +63,24 @@ impl<'a> Demand<'a> {
     }
 }
 
-/// Why replicas could not be divided.
+/// The reason why replicas could not be divided. The messages equal Karmada's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DivisionError {
-    /// Nothing to divide among.
+    /// There are no candidate clusters.
     #[error("no clusters available to schedule")]
     NoClusters,
-    /// The clusters have less room than is needed.
+    /// The clusters have too little capacity.
     #[error("{context}Clusters available replicas {available} are not enough to schedule.")]
     NotEnough {
-        /// What was being done.
+        /// The message prefix that names the failed operation.
         context: &'static str,
-        /// What there is.
+        /// The number of replicas that fit.
         available: i64,
     },
-    /// Not even all tiers of overflow together have the room.
+    /// All overflow tiers together have too little capacity.
     #[error("Clusters available replicas are not enough to schedule.")]
     TiersNotEnough,
-    /// Divided, and it is not said how. Admission fills that in, so it is the sign of an object from elsewhere.
+    /// The type is `Divided` without a known `replicaDivisionPreference`. Admission sets a default, so the object bypassed it.
     #[error(
         "unsupported replica scheduling strategy, replicaSchedulingType: Divided, replicaDivisionPreference: , please try another scheduling strategy"
     )]
@@ -118,9 +118,9 @@ pub(super) fn method(
     }
 }
 
-/// Divides replicas among the candidates, whose order counts where capacities tie. The result is sorted by name and
-/// holds no cluster with zero replicas, save where there is nothing to divide: with zero replicas wanted every candidate
-/// that has the workload keeps it, at zero.
+/// Divides replicas among the candidates, whose order breaks ties in capacity. The result is sorted by name and omits
+/// clusters with zero replicas. The exception is a workload with zero desired replicas, which stays in every candidate that
+/// already has it.
 pub fn assign(
     demand: Demand<'_>,
     candidates: &[Candidate<'_>],
@@ -177,7 +177,7 @@ fn divide(
         .collect())
 }
 
-/// Replicas by cluster.
+/// Replica counts by cluster name.
 type Shares<'a> = BTreeMap<&'a str, i64>;
 
 fn target(name: &str, replicas: i64) -> TargetCluster {
@@ -195,7 +195,7 @@ fn replicas_of(targets: &[TargetCluster]) -> HashMap<&str, i64> {
         .collect()
 }
 
-/// A workload that is scaled to zero stays where it is, so that it is there when it is scaled up again.
+/// Keeps a workload that is scaled to zero in its current clusters, so that it is there when it is scaled up again.
 fn at_zero(
     demand: Demand<'_>,
     candidates: &[Candidate<'_>],
@@ -238,8 +238,8 @@ fn share<'a>(
     }
 }
 
-/// A cluster's weight is that of the heaviest rule that selects it; clusters that no rule selects get nothing, unless
-/// that is true of all.
+/// Divides by static weights. A cluster has the highest weight among the rules that match it, and gets nothing if none
+/// does. If no cluster has a positive weight, all are weighted equally.
 fn by_static_weights<'a>(
     demand: Demand<'_>,
     candidates: &[Candidate<'a>],
@@ -272,7 +272,7 @@ fn by_static_weights<'a>(
     proportional(weighed, replicas, demand.uid, shares);
 }
 
-/// Adds `replicas`, in proportion to the weights, to what the clusters have in `shares`.
+/// Divides `replicas` in proportion to the weights, and adds the result to `shares`.
 fn proportional<'a>(
     weighed: Vec<(&'a str, i64)>,
     replicas: i64,
@@ -293,8 +293,8 @@ fn proportional<'a>(
     }
 }
 
-/// Keeps what is placed: only the difference is divided, by what the clusters can take in addition, or, downwards, by
-/// what they have. A fresh division counts what they have as free.
+/// Divides by capacity without moving replicas. Scaling up divides the additional replicas by free capacity, and scaling down
+/// divides the total by current replicas. A fresh division counts the current replicas as free capacity.
 fn by_capacity<'a>(
     demand: Demand<'a>,
     candidates: &[Candidate<'a>],
@@ -311,7 +311,7 @@ fn by_capacity<'a>(
             )
         })
         .collect();
-    // In the order of the binding, which decides between equals when scaling down.
+    // Keep the order of the binding, which breaks ties when scaling down.
     let scheduled: Vec<(&str, i64)> = demand
         .previous
         .iter()

@@ -1,34 +1,34 @@
-//! What holds of every division, verified from the result alone.
+//! Invariants of replica division, verified from the result alone.
 
 use evenkeel_shared::binding::TargetCluster;
 
 use super::assign::{Candidate, Demand, Method, method};
 
-/// What is wrong with a division.
+/// An invariant that a division violates.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// The clusters are not sorted, or one is there twice.
+    /// The clusters are not sorted by name, or one appears twice.
     #[error("{0:?} is out of order")]
     Order(String),
-    /// A cluster that was not among the candidates.
+    /// A target cluster is not among the candidates.
     #[error("{0:?} is not a candidate")]
     Stranger(String),
-    /// The shares do not add up, or a copy is not whole.
+    /// Divided replicas do not add up to the desired count, or a cluster does not get all duplicated replicas.
     #[error("{found} replicas instead of {wanted}")]
     Total {
-        /// What was given.
+        /// The assigned replicas.
         found: i64,
-        /// What was wanted.
+        /// The desired replicas.
         wanted: i64,
     },
-    /// A cluster got more than it has and can take in addition.
-    #[error("{cluster:?} got {replicas} replicas and has room for {room}")]
+    /// A cluster got more replicas than it can hold.
+    #[error("{cluster:?} got {replicas} replicas but has capacity for {room}")]
     Capacity {
-        /// Which.
+        /// The cluster's name.
         cluster: String,
-        /// What it got.
+        /// The assigned replicas.
         replicas: i64,
-        /// What it has of this workload, and can take.
+        /// The cluster's current replicas of this workload plus its free capacity.
         room: i64,
     },
 }
@@ -36,11 +36,11 @@ pub enum Fault {
 /// Verifies a division:
 ///
 /// 1. It is sorted by name, and every cluster is a candidate.
-/// 2. Copies are whole; shares add up to what was wanted.
-/// 3. Where capacity counts, no cluster has more than it had and can take in addition.
+/// 2. With duplication every cluster has all replicas; otherwise the replicas add up to the desired count.
+/// 3. If the strategy uses capacity, no cluster exceeds its current replicas plus its free capacity.
 ///
 /// # Errors
-/// The first [`Fault`].
+/// Returns the first [`DivisionViolation`].
 pub fn check(
     demand: Demand<'_>,
     candidates: &[Candidate<'_>],

@@ -1,4 +1,4 @@
-//! How many of a Job's completions each cluster sees to, in proportion to its share of the parallelism.
+//! Divides a Job's `completions` among clusters in proportion to their shares of its `parallelism`.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use serde_json::Value;
 
 use super::webster::{ByName, Party, allocate};
 
-/// The completions of a Job; `None`: it has no number of them.
+/// Returns a Job's `spec.completions`, or `None` if it is not set.
 ///
 /// # Errors
-/// [`NotANumber`]
+/// Returns [`NotANumber`] if the field is not an integer.
 pub fn wanted(job: &Value) -> Result<Option<i64>, NotANumber> {
     match job.pointer("/spec/completions") {
         None | Some(Value::Null) => Ok(None),
@@ -18,13 +18,13 @@ pub fn wanted(job: &Value) -> Result<Option<i64>, NotANumber> {
     }
 }
 
-/// `spec.completions` is something else.
+/// The error for a `spec.completions` that is not an integer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("spec.completions: not a whole number")]
+#[error("spec.completions: must be an integer")]
 pub struct NotANumber;
 
-/// Completions by cluster, in the order of the names; the uid breaks ties. Empty when no cluster has any replicas: there
-/// is no share to go by.
+/// Returns the completions of each cluster, sorted by name. The UID breaks ties. The result is empty if no cluster has
+/// replicas, because there are no weights to divide by.
 pub fn divide(completions: i64, clusters: &[TargetCluster], uid: &str) -> Vec<(String, i64)> {
     let mut parties: Vec<_> = clusters
         .iter()
@@ -45,9 +45,9 @@ pub fn divide(completions: i64, clusters: &[TargetCluster], uid: &str) -> Vec<(S
         .collect()
 }
 
-/// The same where some clusters have their share already. A Job's completions cannot be changed: they keep theirs, and the
-/// others get what is left. When that does not come out, because more is held than wanted or nobody takes the rest, all is
-/// divided anew.
+/// Like [`divide`], but the clusters in `current_shares` keep their completions, because that field of a Job is immutable.
+/// The other clusters divide the remainder. If the current shares exceed the total, or no other cluster can take the
+/// remainder, all completions are divided again.
 pub fn divide_on(
     completions: i64,
     clusters: &[TargetCluster],

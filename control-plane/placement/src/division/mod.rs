@@ -1,9 +1,9 @@
-//! How many replicas each of the chosen clusters gets.
+//! Replica division: how many replicas each selected cluster gets.
 //!
-//! - [`webster`]: seats in proportion to votes
-//! - [`assign`]: the strategies of a policy, and tiers of overflow
-//! - [`check`](mod@check): what holds of every division
-//! - [`completions`]: the completions of a Job
+//! - [`webster`]: proportional allocation by Webster's method
+//! - [`assign`]: the replica scheduling strategies, and overflow tiers
+//! - [`check`](mod@check): the invariants of a division
+//! - [`completions`]: the division of a Job's completions
 
 pub mod assign;
 pub mod check;

@@ -1,31 +1,31 @@
-//! Webster's method (Sainte-Laguë): seats in proportion to votes, one after the other to the party whose
-//! `votes / (2 × seats + 1)` is the largest. Ties as Karmada breaks them: fewer seats first, then by name, ascending or
-//! descending according to the workload's uid, so that not every workload favours the same cluster.
+//! Webster's (Sainte-Laguë) method allocates seats (replicas) in proportion to votes (weights): each seat goes to the party
+//! (cluster) with the largest `votes / (2 × seats + 1)`. As in Karmada, ties go to the party with fewer seats, then by name.
+//! The workload's UID decides whether names ascend or descend, so that not every workload favours the same cluster.
 
 use std::{cmp::Ordering, collections::BinaryHeap};
 
-/// A party, its votes, and its seats: those it starts with, and in the end all that it has.
+/// A participant in the allocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Party<'a> {
-    /// Breaks ties.
+    /// The party's name, which breaks ties.
     pub name: &'a str,
-    /// Never negative.
+    /// The party's weight; never negative.
     pub votes: i64,
-    /// Never negative.
+    /// The initial seats, to which [`allocate`] adds; never negative.
     pub seats: i64,
 }
 
-/// Which name wins a tie.
+/// The order in which names break ties.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ByName {
-    /// The lesser.
+    /// The name that sorts first wins.
     Ascending,
-    /// The greater.
+    /// The name that sorts last wins.
     Descending,
 }
 
 impl ByName {
-    /// Descending if the 32-bit FNV-1a hash of the uid is odd, ascending if it is even or there is no uid.
+    /// Returns `Descending` if the 32-bit FNV-1a hash of the UID is odd, and `Ascending` if it is even or the UID is empty.
     pub fn of_uid(uid: &str) -> Self {
         let hash = evenkeel_shared::names::fnv1a_32(uid.as_bytes());
         if !uid.is_empty() && hash % 2 == 1 {
@@ -36,12 +36,12 @@ impl ByName {
     }
 }
 
-/// What the next seat of a party would be worth. Doubles, because ties are those of doubles in the reference.
+/// Returns the priority of a party's next seat. It uses `f64` so that ties are exactly those of Karmada.
 fn priority(votes: i64, seats: i64) -> f64 {
     votes as f64 / (2 * seats + 1) as f64
 }
 
-/// Hands out `seats` more seats. The parties keep their order.
+/// Allocates `seats` more seats. The order of the parties is unchanged.
 pub fn allocate(parties: &mut [Party<'_>], seats: i64, tie: ByName) {
     if parties.is_empty() || seats <= 0 {
         return;
@@ -60,15 +60,15 @@ pub fn allocate(parties: &mut [Party<'_>], seats: i64, tie: ByName) {
     }
 }
 
-/// Hands out, at once, seats that are surely among the first: all those whose priority lies above a bound that is
-/// chosen so that there are no more of them than seats. Returns how many. What is left is of the order of the number of
-/// parties, whatever the number of seats.
+/// Allocates in bulk all seats whose priority is above a bound, and returns their number. The bound is chosen so that these
+/// are at most `seats`. The remainder is proportional to the number of parties, so the cost of [`allocate`] does not depend
+/// on the number of seats.
 fn skip_ahead(parties: &mut [Party<'_>], seats: i64) -> i64 {
     let total: f64 = parties.iter().map(|party| party.votes as f64).sum();
     if total <= 0.0 {
         return level(parties, seats);
     }
-    // Above the bound t a party has about votes / 2t seats, so t is near total / 2 seats; search around it.
+    // A party has about votes / 2t seats above a bound t. Find the bound by bisection.
     let count = |bound: f64| -> i64 {
         parties
             .iter()
@@ -100,17 +100,17 @@ fn skip_ahead(parties: &mut [Party<'_>], seats: i64) -> i64 {
     given
 }
 
-/// How many of a party's next seats have a priority above the bound.
+/// Returns how many of a party's next seats have a priority above the bound.
 #[expect(
     clippy::cast_possible_truncation,
-    reason = "a float to integer cast saturates, and is mended below"
+    reason = "a float to integer cast saturates, and the loops below correct the estimate"
 )]
 fn above(party: &Party<'_>, bound: f64) -> i64 {
     if bound <= 0.0 {
         return if party.votes > 0 { i64::MAX } else { 0 };
     }
     let passes = |seats: i64| priority(party.votes, seats) > bound;
-    // The estimate may be off by a rounding, the comparison is what counts.
+    // The estimate can be off because of rounding, so the exact comparison corrects it.
     let mut last = (((party.votes as f64 / bound) - 1.0) / 2.0) as i64;
     last = last.clamp(party.seats, i64::MAX / 4);
     while last > party.seats && !passes(last - 1) {
@@ -122,7 +122,7 @@ fn above(party: &Party<'_>, bound: f64) -> i64 {
     last - party.seats
 }
 
-/// Without any votes all priorities are equal, and seats go to whoever has the fewest: raises the lowest to a level.
+/// Allocates in bulk when no party has votes. Seats then go to the party with the fewest, so the lowest rise to one level.
 fn level(parties: &mut [Party<'_>], seats: i64) -> i64 {
     let missing = |level: i64| -> i64 {
         parties

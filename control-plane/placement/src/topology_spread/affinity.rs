@@ -1,4 +1,4 @@
-//! Node selectors, required node affinity and taints: which nodes a pod accepts, and which accept it.
+//! Node filters: `nodeSelector`, required node affinity, and taints.
 
 use evenkeel_shared::taint;
 use k8s_openapi::api::core::v1::{
@@ -8,11 +8,11 @@ use k8s_openapi::api::core::v1::{
 use super::{Labels, Node};
 use crate::selector::Requirements;
 
-/// What a pod asks of its node: its `nodeSelector` and its required node affinity. Preferences take no part.
+/// A pod's `nodeSelector` and required node affinity. Preferred affinity is ignored.
 #[derive(Clone, Debug, Default)]
 pub struct NodeAffinity {
     selector: Requirements,
-    /// One of these, when given.
+    /// The node selector terms, if set. At least one must match.
     terms: Option<Vec<Term>>,
 }
 
@@ -20,11 +20,11 @@ pub struct NodeAffinity {
 struct Term {
     labels: Requirements,
     fields: Requirements,
-    /// Neither expressions nor fields: matches nothing.
+    /// Whether the term has neither expressions nor fields, in which case it matches nothing.
     empty: bool,
 }
 
-/// The one field that `matchFields` knows.
+/// The only field that `matchFields` supports.
 const NAME_FIELD: &str = "metadata.name";
 
 impl Term {
@@ -51,7 +51,7 @@ impl Term {
     }
 }
 
-/// What is not allowed is as unreadable as an unknown operator.
+/// Converts node selector requirements. One that is not `allowed` is malformed, like one with an unknown operator.
 fn requirements(
     list: &[NodeSelectorRequirement],
     allowed: impl Fn(&NodeSelectorRequirement) -> bool,
@@ -70,7 +70,7 @@ fn requirements(
 }
 
 impl NodeAffinity {
-    /// What this pod asks.
+    /// Reads the node selector and required node affinity of a pod.
     pub fn new(spec: &PodSpec) -> Self {
         let required = spec
             .affinity
@@ -88,12 +88,12 @@ impl NodeAffinity {
         }
     }
 
-    /// Whether it accepts every node.
+    /// Returns whether the pod has no requirements, so that every node matches.
     pub fn is_empty(&self) -> bool {
         self.selector.is_empty() && self.terms.is_none()
     }
 
-    /// Whether a node with these labels is accepted, as far as labels tell.
+    /// Returns whether a node with these labels matches, ignoring `matchFields`.
     pub fn accepts(&self, labels: &Labels) -> bool {
         let fits = |term: &Term| !term.empty && term.labels.matches(labels);
         self.selector.matches(labels)
@@ -103,7 +103,7 @@ impl NodeAffinity {
                 .is_none_or(|terms| terms.iter().any(fits))
     }
 
-    /// Whether the node is one that the pod accepts.
+    /// Returns whether the node matches the node selector and the node affinity.
     pub fn matches(&self, node: &Node) -> bool {
         self.selector.matches(&node.labels)
             && self
@@ -113,7 +113,7 @@ impl NodeAffinity {
     }
 }
 
-/// Whether every taint that keeps pods off (`NoSchedule`, `NoExecute`) is tolerated.
+/// Returns whether every `NoSchedule` and `NoExecute` taint is tolerated.
 pub fn tolerates_all(taints: &[Taint], tolerations: &[Toleration]) -> bool {
     taint::first_untolerated(taints, tolerations).is_none()
 }

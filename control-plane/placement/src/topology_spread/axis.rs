@@ -1,4 +1,4 @@
-//! One constraint laid over the nodes, in dense integers.
+//! An *axis* is one topology spread constraint resolved against a list of nodes, with domains as dense integers.
 
 use std::sync::Arc;
 
@@ -9,60 +9,60 @@ use super::{
     nodes::{Places, TopologyKey},
 };
 
-/// The label that stands for single nodes; it is scored by what the node itself holds.
+/// The topology key for single nodes. A soft constraint with this key scores a node by its own pods.
 pub const HOSTNAME: &str = "kubernetes.io/hostname";
 
-/// A domain of one axis: an index into [`TopologyKey::values`].
+/// A topology domain of one axis, as an index into [`TopologyKey::values`].
 pub type DomainId = u32;
 
-/// A constraint and what every node is to it. All vectors have one entry per node.
+/// A constraint with each node's domain and pod count. All vectors have one entry per node.
 #[derive(Clone, Debug)]
 pub struct Axis {
-    /// What it is made of.
+    /// The constraint.
     pub constraint: Constraint,
-    /// The domains of its topology key.
+    /// The domains of the constraint's topology key.
     pub key: Arc<TopologyKey>,
-    /// Whether the node takes part: it is not left out by an inclusion policy.
+    /// Whether the node is counted, that is, not excluded by `nodeAffinityPolicy` or `nodeTaintsPolicy`.
     pub takes_part: Vec<bool>,
-    /// Pods on the node that the constraint counts.
+    /// The number of pods on the node that the constraint counts.
     pub pods: Vec<u32>,
-    /// 1 if the pod that looks for a place matches, else 0.
+    /// 1 if the incoming pod matches the constraint's selector, otherwise 0 (kube-scheduler's `selfMatchNum`).
     pub own: i64,
-    /// Whether a copy of the pod is counted once it is placed. Differs from `own` for the selector `{}`.
+    /// Whether a replica of the pod is counted once it is placed. This differs from `own` for the selector `{}`.
     pub counts_copies: bool,
 }
 
 impl Axis {
-    /// Whether every node is a domain of its own when it is scored.
+    /// Returns whether the topology key is the hostname, so that scoring treats every node as its own domain.
     pub fn is_hostname(&self) -> bool {
         self.constraint.topology_key == HOSTNAME
     }
 
-    /// By node: its domain, `None` where it lacks the key.
+    /// Returns the domain of each node, or `None` for a node without the topology key.
     pub fn domains(&self) -> &[Option<DomainId>] {
         &self.key.domain
     }
 
-    /// The values that the domains stand for.
+    /// Returns the label value of each domain.
     pub fn values(&self) -> &[String] {
         &self.key.values
     }
 }
 
-/// The constraints of one pod over the nodes: the hard ones rule where it may go, the soft ones where it goes best.
-/// The two know nothing of each other.
+/// All constraints of one pod, resolved against the nodes. Hard constraints filter nodes and soft constraints score them,
+/// independently of each other.
 #[derive(Clone, Debug, Default)]
 pub struct Axes {
-    /// `DoNotSchedule`, in the order of the list.
+    /// The `DoNotSchedule` constraints, in declaration order.
     pub hard: Vec<Axis>,
-    /// `ScheduleAnyway`, likewise.
+    /// The `ScheduleAnyway` constraints, in declaration order.
     pub soft: Vec<Axis>,
-    /// Whether a node without all soft keys is passed over when nodes are scored.
+    /// Whether scoring ignores a node that lacks the key of any soft constraint.
     pub need_all_keys: bool,
 }
 
 impl Axes {
-    /// Lays the constraints of a pod over nodes that are used once; see [`Places::axes`] for more than one pod.
+    /// Resolves a pod's constraints against nodes that are used only once. For several pods, use [`NodeSet::axes`].
     pub fn new(
         pod: Incoming<'_>,
         applicable: Applicable,
@@ -72,13 +72,13 @@ impl Axes {
         Places::new(nodes.to_vec()).axes(pod, applicable, placed)
     }
 
-    /// All axes, hard ones first: the order in which batches and explanations have them.
+    /// Returns all axes, hard ones first. Batches and explanations use the same order.
     pub fn all(&self) -> impl Iterator<Item = &Axis> {
         self.hard.iter().chain(&self.soft)
     }
 }
 
-/// Lays one constraint over the places. `accepted` and `tolerated` say by place whether the pod would be there at all.
+/// Resolves one constraint. `accepted` and `tolerated` say for each node whether it passes node affinity and taints.
 pub(super) fn lay(
     constraint: Constraint,
     key: Arc<TopologyKey>,

@@ -1,62 +1,62 @@
-//! What holds of every plan, verified from the plan alone.
+//! Invariants of a topology spread plan, verified from the plan alone.
 
 use super::{
     filter::{Filter, Verdict},
     plan::{Plan, Wish},
 };
 
-/// What is wrong with a plan. Places are given by index.
+/// An invariant that a plan violates. The `place` fields are node indices.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// Placed and unplaced replicas are not what was wished for.
+    /// Placed and unplaced replicas do not add up to the desired count.
     #[error("{found} replicas instead of {wished}")]
     Total {
-        /// Placed and unplaced.
+        /// The sum of placed and unplaced replicas.
         found: u128,
-        /// What was wished for.
+        /// The desired replicas.
         wished: u64,
     },
-    /// A place holds more than it may.
-    #[error("place {place} holds {replicas} replicas of at most {limit}")]
+    /// A node exceeds its capacity.
+    #[error("node {place} has {replicas} replicas but capacity for {limit}")]
     Capacity {
-        /// Which.
+        /// The node's index.
         place: usize,
-        /// What it holds.
+        /// The planned replicas.
         replicas: u64,
-        /// What it may hold.
+        /// The node's capacity.
         limit: u64,
     },
-    /// A replica was moved that need not have been.
-    #[error("place {place}: a move that was not needed")]
+    /// A replica was moved unnecessarily.
+    #[error("a replica was moved unnecessarily to or from node {place}")]
     Move {
-        /// Which.
+        /// The node's index.
         place: usize,
     },
-    /// A place got a replica that a hard constraint does not admit.
-    #[error("place {place} got a replica against hard constraint {axis}")]
+    /// A node got a replica in violation of a hard constraint.
+    #[error("node {place} got a replica in violation of hard constraint {axis}")]
     Constraint {
-        /// Which.
+        /// The node's index.
         place: usize,
-        /// Index into the hard axes.
+        /// The constraint's index among the hard axes.
         axis: usize,
     },
-    /// A replica has no place though this one would take it.
-    #[error("place {place} would take a replica that has no place")]
+    /// A replica is unplaced although a node could take it.
+    #[error("a replica is unplaced although node {place} could take it")]
     Unplaced {
-        /// Which.
+        /// The node's index.
         place: usize,
     },
 }
 
 /// Verifies a plan:
 ///
-/// 1. Placed and unplaced replicas are as many as wished for, and no place holds more than it may.
-/// 2. What may stay stays, but for scaling down; and then nothing is placed anew.
-/// 3. No domain that got a replica lies further above the minimum than `maxSkew`; the place has all hard keys.
-/// 4. If replicas have no place, no place with room passes the hard constraints.
+/// 1. Placed and unplaced replicas add up to the desired count, and no node exceeds its capacity.
+/// 2. Replicas that may stay do stay, except when scaling down, in which case no node gains any.
+/// 3. A node that gained a replica has all hard topology keys, and its domains are within `maxSkew` of the global minimum.
+/// 4. If replicas are unplaced, no node with free capacity passes the hard constraints.
 ///
 /// # Errors
-/// The first [`Fault`].
+/// Returns the first [`PlanViolation`].
 pub fn check(wish: Wish<'_>, plan: &Plan) -> Result<(), Fault> {
     let placed: u128 = plan
         .replicas

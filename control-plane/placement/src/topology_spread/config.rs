@@ -1,4 +1,4 @@
-//! Default constraints as an operator configures them: the fields of the scheduler's `PodTopologySpreadArgs`.
+//! The configuration of default constraints, with the fields of kube-scheduler's `PodTopologySpreadArgs`.
 
 use evenkeel_shared::{field::FieldError, validate::names};
 use k8s_openapi::api::core::v1::TopologySpreadConstraint;
@@ -14,23 +14,23 @@ use super::{
 const SYSTEM: &str = "System";
 const LIST: &str = "List";
 
-/// What is configured.
+/// The operator's configuration of default topology spread constraints.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct DefaultConstraints {
-    /// `System` for what is built in, or `List` for one's own; `System` when not given.
+    /// `System` (the default) for the built-in constraints, or `List` for `defaultConstraints`.
     pub defaulting_type: Option<String>,
-    /// One's own, for `List`. Empty: no defaults.
+    /// The constraints to use with `List`. An empty list disables defaults.
     pub default_constraints: Vec<TopologySpreadConstraint>,
 }
 
 impl DefaultConstraints {
-    /// The defaults that this asks for; `system` are those that are built in.
+    /// Validates the configuration and returns the defaults that it selects. `system` holds the built-in ones.
     ///
     /// # Errors
-    /// Every fault, with the path of its field below `path`, which may be empty. What the scheduler checks is refused
-    /// where the scheduler refuses it. What it accepts and then ignores or misreads is refused as well: `matchLabelKeys`,
-    /// and `minDomains` and the policies where a pod could not have them either.
+    /// Returns every field error, with its path below `path` (which may be empty). Everything that kube-scheduler rejects is
+    /// rejected at the same path. So are settings that it accepts but ignores or misreads: `matchLabelKeys`, and values of
+    /// `minDomains` and the node inclusion policies that would be invalid in a pod.
     pub fn read(&self, system: Defaults, path: &str) -> Result<Defaults, Vec<FieldError>> {
         let dot = if path.is_empty() { "" } else { "." };
         let errors = self.validate(&format!("{path}{dot}"));
@@ -56,7 +56,7 @@ impl DefaultConstraints {
             None | Some(SYSTEM) => errors.push(FieldError::invalid(
                 path,
                 &json!(SYSTEM),
-                "with System there must be no defaultConstraints",
+                "must be List when defaultConstraints is set",
             )),
             Some(LIST) => {}
             Some(other) => errors.push(FieldError::not_supported(
@@ -69,7 +69,7 @@ impl DefaultConstraints {
         for (index, constraint) in list.iter().enumerate() {
             let path = format!("{parent}defaultConstraints[{index}]");
             check(constraint, &path, &mut errors);
-            // At the later of two, unlike those of a pod.
+            // The duplicate is reported at the later constraint, whereas pod validation reports the earlier one.
             let same = |earlier: &TopologySpreadConstraint| pair(earlier) == pair(constraint);
             if list[..index].iter().any(same) {
                 errors.push(FieldError::duplicate(path, &json!(pair(constraint))));
@@ -113,7 +113,7 @@ fn check(constraint: &TopologySpreadConstraint, path: &str, errors: &mut Vec<Fie
         )),
     }
     if constraint.label_selector.is_some() {
-        let why = "the selector of a default constraint follows from what selects the pod";
+        let why = "must not be set: a default constraint derives its selector from the Services and controller that select the pod";
         errors.push(FieldError::forbidden(at("labelSelector"), why));
     }
     if constraint

@@ -1,4 +1,4 @@
-//! Constraints as they apply to one pod.
+//! Topology spread constraints, with defaults and selectors resolved for one pod.
 
 use k8s_openapi::{
     api::core::v1::TopologySpreadConstraint, apimachinery::pkg::apis::meta::v1::LabelSelector,
@@ -7,24 +7,24 @@ use k8s_openapi::{
 use super::Labels;
 use crate::selector::Requirements;
 
-/// Of a hard constraint: no place is better than one that breaks it.
+/// The `whenUnsatisfiable` value of a hard constraint: the pod stays unscheduled rather than violate it.
 pub const DO_NOT_SCHEDULE: &str = "DoNotSchedule";
-/// Of a soft constraint: the less it is broken, the better.
+/// The `whenUnsatisfiable` value of a soft constraint: nodes that reduce skew are preferred.
 pub const SCHEDULE_ANYWAY: &str = "ScheduleAnyway";
 
-/// Which pods a constraint counts.
+/// The pods that a constraint counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Counted {
-    /// No selector: none, and not the pod itself either.
+    /// The constraint has no selector, so no pod matches, not even the incoming one.
     Nothing,
-    /// The selector `{}`: counts are zero, and yet the pod itself matches. So the real one has it.
+    /// The selector is `{}`. As in kube-scheduler, existing pods are not counted, but the incoming pod matches.
     SelfOnly,
-    /// Those that fulfil these.
+    /// The pods that satisfy these requirements are counted.
     Matching(Requirements),
 }
 
 impl Counted {
-    /// The effective selector: keys of `matchLabelKeys` that the pod carries are required to have its values.
+    /// Builds the effective selector. Each key in `matchLabelKeys` that the pod has must equal the pod's value.
     pub fn new(
         selector: Option<&LabelSelector>,
         match_label_keys: &[String],
@@ -46,7 +46,7 @@ impl Counted {
         }
     }
 
-    /// Whether a placed pod with these labels is counted.
+    /// Returns whether an existing pod with these labels is counted.
     pub fn counts(&self, labels: &Labels) -> bool {
         match self {
             Self::Nothing | Self::SelfOnly => false,
@@ -54,7 +54,7 @@ impl Counted {
         }
     }
 
-    /// Whether the pod that looks for a place counts as one more in its domain.
+    /// Returns whether the incoming pod adds one to its domain's count in the skew calculation.
     pub fn matches_self(&self, labels: &Labels) -> bool {
         match self {
             Self::Nothing => false,
@@ -64,34 +64,34 @@ impl Counted {
     }
 }
 
-/// One constraint, with its optional fields filled in.
+/// One constraint, with defaults applied to its optional fields.
 #[derive(Clone, Debug)]
 pub struct Constraint {
-    /// The label whose values are the domains.
+    /// The label key whose values are the topology domains.
     pub topology_key: String,
-    /// How many more pods a domain may hold than the one that holds the fewest.
+    /// The largest allowed difference between a domain's pod count and the global minimum.
     pub max_skew: i64,
-    /// 1 when unset.
+    /// The value of `minDomains`; 1 if unset.
     pub min_domains: i64,
-    /// `DoNotSchedule`; else `ScheduleAnyway`.
+    /// True for `DoNotSchedule`, false for `ScheduleAnyway`.
     pub hard: bool,
-    /// Which pods it counts.
+    /// The pods that the constraint counts.
     pub counted: Counted,
-    /// `nodeAffinityPolicy`, Honor when unset.
+    /// Whether `nodeAffinityPolicy` is `Honor`, which is the default.
     pub honor_affinity: bool,
-    /// `nodeTaintsPolicy`, Ignore when unset.
+    /// Whether `nodeTaintsPolicy` is `Honor`. The default is `Ignore`.
     pub honor_taints: bool,
 }
 
 impl Constraint {
-    /// A pod's own constraint.
+    /// Resolves a constraint from a pod's spec.
     pub fn new(given: &TopologySpreadConstraint, pod_labels: &Labels) -> Self {
         let keys = given.match_label_keys.as_deref().unwrap_or_default();
         let counted = Counted::new(given.label_selector.as_ref(), keys, pod_labels);
         Self::with_counted(given, counted)
     }
 
-    /// With another selection of pods than the constraint's own: default constraints have none.
+    /// Resolves a constraint with a selector from elsewhere. Default constraints need this, because they have none.
     pub fn with_counted(given: &TopologySpreadConstraint, counted: Counted) -> Self {
         Self {
             topology_key: given.topology_key.clone(),

@@ -1,4 +1,4 @@
-//! The constraints of a pod that has none.
+//! Default topology spread constraints, for pods that declare none.
 
 use k8s_openapi::{
     api::core::v1::TopologySpreadConstraint, apimachinery::pkg::apis::meta::v1::LabelSelector,
@@ -10,27 +10,27 @@ use super::{
 };
 use crate::selector::Requirements;
 
-/// Where defaults come from (`defaultingType` of the plugin's arguments).
+/// The source of default constraints (`defaultingType` in kube-scheduler's `PodTopologySpreadArgs`).
 #[derive(Clone, Debug)]
 pub enum Defaults {
-    /// Built in; nodes without the labels are not passed over.
+    /// The built-in constraints. Nodes that lack their topology keys are still scored.
     System(Vec<TopologySpreadConstraint>),
-    /// One's own list; it may be empty.
+    /// A list that the operator configured; it may be empty.
     List(Vec<TopologySpreadConstraint>),
 }
 
-/// No defaults.
+/// An empty list of default constraints.
 pub static NONE: Defaults = Defaults::List(Vec::new());
 
 impl Default for Defaults {
-    /// No defaults.
+    /// Returns an empty list of default constraints.
     fn default() -> Self {
         Self::List(Vec::new())
     }
 }
 
 impl Defaults {
-    /// What kube-scheduler has built in: hostname with maxSkew 3, zone with maxSkew 5, both soft.
+    /// Returns kube-scheduler's built-in defaults: hostname with maxSkew 3 and zone with maxSkew 5, both soft.
     pub fn kubernetes() -> Self {
         Self::built_in(&[
             ("kubernetes.io/hostname", 3),
@@ -38,7 +38,7 @@ impl Defaults {
         ])
     }
 
-    /// The same for a fleet, where a cluster is what a host is to a cluster.
+    /// Returns the built-in defaults for a fleet: kube-scheduler's, with the cluster instead of the hostname.
     pub fn fleet() -> Self {
         Self::built_in(&[
             ("topology.evenkeel.io/cluster", 3),
@@ -60,23 +60,23 @@ impl Defaults {
         )
     }
 
-    /// The constraints, in their order.
+    /// Returns the constraints in declaration order.
     pub fn list(&self) -> &[TopologySpreadConstraint] {
         match self {
             Self::System(list) | Self::List(list) => list,
         }
     }
 
-    /// Whether a place without the keys of all soft ones is passed over when places are scored.
+    /// Returns whether scoring ignores a node that lacks the key of any soft constraint.
     pub fn need_all_keys(&self) -> bool {
         matches!(self, Self::List(_))
     }
 }
 
-/// What selects a pod, in its own namespace: the Services whose selector matches it, and the workload that controls it.
+/// The objects in a pod's namespace that can select it: Services, and the pod's controller.
 #[derive(Clone, Debug, Default)]
 pub struct Owners<'a> {
-    /// The selectors of the Services of the namespace; `None` is a Service without one.
+    /// The selectors of the namespace's Services; `None` for a Service without a selector.
     pub services: Vec<Option<&'a Labels>>,
     /// The selector of the controlling ReplicationController.
     pub replication_controller: Option<&'a Labels>,
@@ -85,9 +85,9 @@ pub struct Owners<'a> {
 }
 
 impl Owners<'_> {
-    /// The selector for default constraints. Empty: nothing selects the pod, and the defaults do not apply.
+    /// Returns the selector for default constraints. It is empty if nothing selects the pod; no defaults apply then.
     pub fn selector(&self, pod_labels: &Labels) -> Requirements {
-        // A map, as in the real one: a later selector replaces an earlier value of the same key.
+        // As in kube-scheduler, selectors are merged into a map, so a later value replaces an earlier one for the same key.
         let mut pairs = Labels::new();
         for selector in self.services.iter().flatten() {
             if Requirements::of_pairs(selector.iter()).matches(pod_labels) {
@@ -113,17 +113,17 @@ impl Owners<'_> {
     }
 }
 
-/// The constraints that apply to a pod: its own if it has any, else the defaults.
+/// The constraints that apply to a pod: its own if it has any, otherwise the defaults.
 #[derive(Clone, Debug, Default)]
 pub struct Applicable {
-    /// In the order of their list.
+    /// The constraints, in declaration order.
     pub constraints: Vec<Constraint>,
-    /// Whether a node must carry the keys of all soft constraints to be scored: not so for built-in defaults.
+    /// Whether a node needs the keys of all soft constraints to be scored. It is false for the built-in defaults.
     pub need_all_keys: bool,
 }
 
 impl Applicable {
-    /// `own` are the pod's constraints, `owners` what selects it.
+    /// Resolves the pod's `own` constraints or, if there are none, the defaults with the selector from `owners`.
     pub fn new(
         own: &[TopologySpreadConstraint],
         pod_labels: &Labels,

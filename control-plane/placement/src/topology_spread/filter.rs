@@ -1,38 +1,38 @@
-//! Where a pod may go: the hard constraints.
+//! The Filter phase: checks nodes against the hard (`DoNotSchedule`) constraints.
 
 use super::axis::{Axes, Axis, DomainId};
 
-/// The verdict of the hard constraints on one node.
+/// The result of the hard constraints for one node. The variants are named after kube-scheduler's status codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It may go there.
+    /// The pod can be placed on the node.
     Success,
-    /// Placing it there would exceed `maxSkew`; removing pods elsewhere in the domain could help.
+    /// Placing the pod would exceed `maxSkew`. Removing other pods from the domain could help.
     Unschedulable(Refusal),
-    /// The node lacks a topology key; nothing short of a label helps.
+    /// The node lacks a topology key, which only adding the label can fix.
     UnschedulableAndUnresolvable {
-        /// Index into the hard axes.
+        /// The constraint's index among the hard axes.
         axis: usize,
     },
 }
 
-/// The skew that a node was refused for.
+/// The skew for which a node was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// Index into the hard axes.
+    /// The constraint's index among the hard axes.
     pub axis: usize,
-    /// Pods in the node's domain.
+    /// The number of matching pods in the node's domain.
     pub count: i64,
-    /// Pods in the domain that has the fewest; 0 while there are fewer domains than `minDomains`.
+    /// The global minimum: the lowest pod count of any domain, or 0 if there are fewer domains than `minDomains`.
     pub minimum: i64,
-    /// What the skew would become.
+    /// The skew that placing the pod would cause.
     pub skew: i64,
 }
 
-/// Counts per domain of one hard constraint.
+/// The pod count per domain of one hard constraint.
 #[derive(Clone, Debug)]
 pub struct DomainCounts {
-    /// `None`: no node that takes part has this value.
+    /// The count of each domain; `None` if the domain has no eligible node.
     pub counts: Vec<Option<i64>>,
     domains: i64,
 }
@@ -60,12 +60,12 @@ impl DomainCounts {
         }
     }
 
-    /// Pods in a domain; 0 where no node takes part.
+    /// Returns the pod count of a domain, or 0 if it has no eligible node.
     pub fn count(&self, domain: DomainId) -> i64 {
         self.counts[domain as usize].unwrap_or(0)
     }
 
-    /// The count that skew is measured from.
+    /// Returns the global minimum, from which skew is measured.
     pub fn minimum(&self, min_domains: i64) -> i64 {
         if self.domains < min_domains {
             return 0;
@@ -74,7 +74,7 @@ impl DomainCounts {
     }
 }
 
-/// The hard constraints, ready to judge nodes.
+/// The hard constraints with their precomputed counts (kube-scheduler's PreFilter state).
 #[derive(Clone, Debug)]
 pub struct Filter<'a> {
     axes: &'a [Axis],
@@ -88,11 +88,11 @@ impl<'a> Filter<'a> {
         Self::beside(axes, &[])
     }
 
-    /// The same with copies of the pod, by node, that the axes do not count.
+    /// Like [`Self::new`], but also counts `copies`: replicas of the pod on each node that the axes do not include.
     pub fn beside(axes: &'a Axes, copies: &[u64]) -> Self {
         let axes = axes.hard.as_slice();
         let nodes = axes.first().map_or(0, |axis| axis.key.domain.len());
-        // A node that lacks one of the keys counts for none of the constraints.
+        // A node that lacks any hard topology key is counted for none of the constraints.
         let eligible: Vec<bool> = (0..nodes)
             .map(|node| axes.iter().all(|axis| axis.key.domain[node].is_some()))
             .collect();
@@ -112,12 +112,12 @@ impl<'a> Filter<'a> {
         }
     }
 
-    /// No hard constraint applies: every node passes.
+    /// Returns whether there is no hard constraint, so that every node passes.
     pub fn is_skipped(&self) -> bool {
         self.axes.is_empty()
     }
 
-    /// The first constraint that fails decides.
+    /// Filters one node. The first constraint that fails determines the result.
     pub fn verdict(&self, node: usize) -> Verdict {
         for (index, axis) in self.axes.iter().enumerate() {
             let Some(domain) = axis.key.domain[node] else {
@@ -138,21 +138,21 @@ impl<'a> Filter<'a> {
         Verdict::Success
     }
 
-    /// What skew is measured from, of one hard constraint.
+    /// Returns the global minimum of one hard constraint.
     pub fn minimum(&self, axis: usize) -> i64 {
         self.minima[axis]
     }
 
-    /// The domains of one hard constraint.
+    /// Returns the domain counts of one hard constraint.
     pub fn table(&self, axis: usize) -> &DomainCounts {
         &self.tables[axis]
     }
 
-    /// The first constraint, if any, that would not have admitted the last copy of the pod on the node.
+    /// Returns the first constraint, if any, that would have rejected the last replica placed on the node.
     pub fn broken(&self, node: usize) -> Option<usize> {
         self.axes.iter().enumerate().position(|(index, axis)| {
             axis.key.domain[node].is_none_or(|domain| {
-                // One that is not counted may have come before the last one that is.
+                // If the constraint does not count replicas, placing the last one left the count unchanged.
                 let before = self.tables[index].count(domain) - i64::from(axis.counts_copies);
                 before + axis.own - self.minima[index] > axis.constraint.max_skew
             })

@@ -1,23 +1,23 @@
 //! Kubernetes' pod topology spread, over nodes or over the cells of a fleet.
 //!
-//! The engine knows labels, taints, counts and capacities, and nothing of clusters: a cell is to it what a node is to
-//! the scheduler. Its exact mode gives the verdicts and the scores of kube-scheduler 1.36's `PodTopologySpread` plugin,
-//! and is held against recordings of the real one.
+//! The engine works on labels, taints, counts and capacities, and knows nothing about clusters. It treats a cell (a group of
+//! similar nodes) as one node. Its filter results and scores equal those of kube-scheduler 1.36's `PodTopologySpread` plugin,
+//! and are tested against recordings of that plugin.
 //!
 //! - [`affinity`]: node selectors, required node affinity, taints
-//! - [`constraint`]: constraints as they apply to one pod
-//! - [`defaults`]: the constraints of a pod that has none
-//! - [`config`]: the defaults that an operator configures
-//! - [`nodes`]: the places of a fleet, made ready once for many workloads
-//! - [`axis`]: one constraint laid over the nodes, in dense integers
-//! - [`filter`]: where a pod may go
-//! - [`score`]: where it goes best
-//! - [`batch`]: many replicas in one call
-//! - `search`: many replicas at once, where one by one does not do
-//! - [`plan`]: from what is placed to what is to be placed
-//! - [`check`]: what holds of every plan
-//! - [`explain`]: a plan with the reasons, place by place and domain by domain
-//! - [`validate`]: which constraints are refused, and where the fault is
+//! - [`constraint`]: constraints resolved for one pod
+//! - [`defaults`]: default constraints, for pods that declare none
+//! - [`config`]: the operator's configuration of default constraints
+//! - [`nodes`]: a set of nodes, indexed once for many workloads
+//! - [`axis`]: one constraint resolved against the nodes
+//! - [`filter`]: the Filter phase (hard constraints)
+//! - [`score`]: the Score phase (soft constraints)
+//! - [`batch`]: placement of many replicas in one call
+//! - `search`: backtracking search, for when greedy placement gets stuck
+//! - [`plan`]: scaling from the current to the desired replicas
+//! - [`check`]: the invariants of a plan
+//! - [`explain`]: the explanation of a plan, per node and per domain
+//! - [`validate`]: API validation of constraints
 
 pub mod affinity;
 pub mod axis;
@@ -41,37 +41,37 @@ use k8s_openapi::api::core::v1::{PodSpec, Taint};
 /// Labels of an object.
 pub type Labels = BTreeMap<String, String>;
 
-/// A place for pods: a node, or a cell of nodes that cannot be told apart.
+/// A node, or a cell of interchangeable nodes. Some public fields of this module call it a `place`.
 #[derive(Clone, Debug, Default)]
 pub struct Node {
-    /// Breaks ties: of equal places the least name, by bytes, is taken.
+    /// The node's name. Ties go to the name that sorts first, bytewise.
     pub name: String,
-    /// What topology keys, selectors and affinity look at.
+    /// The labels that topology keys, node selectors and node affinity read.
     pub labels: Labels,
-    /// What tolerations are held against.
+    /// The node's taints.
     pub taints: Vec<Taint>,
 }
 
-/// A pod that has a place already.
+/// A pod that is already bound to a node.
 #[derive(Clone, Debug)]
 pub struct PlacedPod {
-    /// Pods of other namespaces than the incoming one's are not counted.
+    /// The pod's namespace. Only pods in the incoming pod's namespace are counted.
     pub namespace: String,
-    /// What constraints select by.
+    /// The labels that the constraints' selectors are matched against.
     pub labels: Labels,
-    /// Index into the nodes.
+    /// The index of the pod's node.
     pub node: usize,
-    /// It is being deleted: it is seen, and not counted.
+    /// Whether the pod is being deleted, in which case it is not counted.
     pub terminating: bool,
 }
 
-/// The pod that looks for a place.
+/// The pod being scheduled.
 #[derive(Clone, Copy, Debug)]
 pub struct Incoming<'a> {
-    /// Its own; only pods of the same one are counted.
+    /// The pod's namespace. Only pods in the same namespace are counted.
     pub namespace: &'a str,
-    /// Whether it matches the selectors of its constraints.
+    /// The pod's labels, which decide whether it matches its own constraints' selectors.
     pub labels: &'a Labels,
-    /// Node selector, affinity and tolerations are read.
+    /// The pod's spec, of which the node selector, affinity and tolerations are read.
     pub spec: &'a PodSpec,
 }

@@ -1,4 +1,4 @@
-//! The places of a fleet, made ready once for many workloads.
+//! A set of nodes or cells, indexed once and reused for many workloads.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -15,9 +15,9 @@ use super::{
 /// The domains of one topology key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopologyKey {
-    /// Its values, in order of first sight.
+    /// The key's values, in order of first occurrence.
     pub values: Vec<String>,
-    /// By place; `None`: the place lacks the key.
+    /// The domain of each node; `None` if the node lacks the key.
     pub domain: Vec<Option<DomainId>>,
 }
 
@@ -39,8 +39,8 @@ impl TopologyKey {
     }
 }
 
-/// Nodes or cells, with what need not be found out for every workload again: their order, and the domains of each
-/// topology key that was asked for.
+/// Nodes or cells, with the data that is the same for every workload: their tie-break order, and a cache of the domains of
+/// each topology key.
 #[derive(Clone, Debug, Default)]
 pub struct Places {
     nodes: Vec<Node>,
@@ -49,17 +49,17 @@ pub struct Places {
     tainted: Vec<usize>,
 }
 
-/// Why a pod may not be on a place at all, whatever the constraints say.
+/// The reason why a pod cannot run on a node, regardless of topology spread constraints.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Exclusion {
-    /// Its node selector or its required node affinity leaves the place out.
+    /// The node does not match the pod's node selector or required node affinity.
     Affinity,
-    /// A taint that it does not tolerate, as `key=value:effect`.
+    /// The node has an untolerated taint, given as `key=value:effect`.
     Taint(String),
 }
 
 impl Exclusion {
-    /// For a taint that is not tolerated.
+    /// Creates the exclusion for an untolerated taint.
     pub fn taint(taint: &Taint) -> Self {
         let value = taint.value.as_deref().unwrap_or_default();
         let equals = if value.is_empty() { "" } else { "=" };
@@ -67,7 +67,7 @@ impl Exclusion {
     }
 }
 
-/// The order in which ties are broken: least name first, by bytes.
+/// Returns the tie-break order: the indices of `names`, sorted bytewise by name.
 pub fn by_name<S: AsRef<str>>(names: &[S]) -> Vec<u32> {
     let mut order: Vec<u32> = (0..u32::try_from(names.len()).unwrap_or(u32::MAX)).collect();
     order.sort_by_key(|&place| names[place as usize].as_ref().as_bytes());
@@ -75,7 +75,7 @@ pub fn by_name<S: AsRef<str>>(names: &[S]) -> Vec<u32> {
 }
 
 impl Places {
-    /// Makes places ready.
+    /// Indexes the nodes.
     pub fn new(nodes: Vec<Node>) -> Self {
         let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
         let tainted = (0..nodes.len())
@@ -89,17 +89,17 @@ impl Places {
         }
     }
 
-    /// The places themselves.
+    /// Returns the nodes in their original order.
     pub fn nodes(&self) -> &[Node] {
         &self.nodes
     }
 
-    /// The order in which ties are broken.
+    /// Returns the node indices in tie-break order.
     pub fn order(&self) -> &[u32] {
         &self.order
     }
 
-    /// The domains of a topology key; they are found when they are first asked for.
+    /// Returns the domains of a topology key, computing them on first use.
     pub fn key(&mut self, key: &str) -> Arc<TopologyKey> {
         if let Some(known) = self.keys.get(key) {
             return known.clone();
@@ -109,7 +109,7 @@ impl Places {
         made
     }
 
-    /// Lays the constraints of a pod over the places, with the placed pods counted in.
+    /// Resolves a pod's constraints against the nodes, counting the pods in `placed`.
     pub fn axes(
         &mut self,
         pod: Incoming<'_>,
@@ -121,7 +121,7 @@ impl Places {
         self.axes_where(pod, applicable, placed, (&accepted, &tolerated))
     }
 
-    /// The same for who knows by itself which places the pod accepts and which of their taints it tolerates.
+    /// Like [`Self::axes`], for a caller that has already evaluated node affinity and taints for each node.
     pub fn axes_where(
         &mut self,
         pod: Incoming<'_>,
@@ -148,7 +148,7 @@ impl Places {
         }
     }
 
-    /// By place: why the pod may not be there at all, if so.
+    /// Returns for each node the reason, if any, why the pod cannot run on it.
     pub fn exclusions(&self, pod: Incoming<'_>) -> Vec<Option<Exclusion>> {
         let tolerations = pod.spec.tolerations.as_deref().unwrap_or_default();
         let mut exclusions: Vec<_> = self

@@ -1,4 +1,4 @@
-//! From what is placed to what is to be placed.
+//! Plans the replicas of each node, starting from the current placement.
 
 use super::{
     axis::Axes,
@@ -8,45 +8,45 @@ use super::{
     search::place_all,
 };
 
-/// How many replicas are wanted, where they are, and where they may be.
+/// The input of a plan: the desired replicas, the current placement, and the nodes' capacities.
 #[derive(Clone, Copy, Debug)]
 pub struct Wish<'a> {
-    /// The constraints over the places, with all pods counted that are not this workload's.
+    /// The constraints resolved against the nodes, counting all pods except this workload's.
     pub axes: &'a Axes,
-    /// The places in the order in which ties are broken.
+    /// The node indices in tie-break order.
     pub order: &'a [u32],
-    /// By place: why no replica may be there, if so.
+    /// For each node, the reason, if any, why it must not have replicas.
     pub exclusions: &'a [Option<Exclusion>],
-    /// By place: how many replicas of this workload it holds at most, those included that it holds. `u64::MAX`: no limit.
+    /// The replicas of this workload that each node can hold, including its current ones; `u64::MAX` for no limit.
     pub capacity: &'a [u64],
-    /// By place: replicas of this workload that it holds.
+    /// The current replicas of this workload on each node.
     pub previous: &'a [u64],
-    /// How many there are to be.
+    /// The desired number of replicas.
     pub replicas: u64,
 }
 
-/// How many replicas of the workload each place is to hold.
+/// The planned placement of a workload's replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// By place.
+    /// The planned replicas on each node.
     pub replicas: Vec<u64>,
-    /// Replicas for which there is no place. [`super::explain`] says why.
+    /// The number of replicas that fit on no node. [`super::explain`] gives the reasons.
     pub unplaced: u64,
 }
 
-/// Why there is no plan.
+/// The reason why no plan could be made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
-    /// The parts of the wish do not speak of the same places.
-    #[error("the wish speaks of different numbers of places")]
+    /// The slices of the request do not describe the same nodes.
+    #[error("the per-node lists of the request do not describe the same nodes")]
     Places,
-    /// It would take too long.
+    /// Planning reached its work limit.
     #[error(transparent)]
     TooMuch(#[from] TooMuch),
 }
 
 impl Wish<'_> {
-    /// How many replicas a place may hold.
+    /// Returns how many replicas a node can hold, which is 0 if it is excluded.
     pub fn limit(&self, place: usize) -> u64 {
         match self.exclusions[place] {
             Some(_) => 0,
@@ -54,8 +54,8 @@ impl Wish<'_> {
         }
     }
 
-    /// By place: the replicas that may stay where they are. Constraints move nothing that runs: only a place that
-    /// takes the pod no more, or fewer of it, gives replicas up.
+    /// Returns the current replicas that can stay on each node. Spread constraints never move running replicas: a node
+    /// loses them only if it is excluded or its capacity has shrunk.
     pub fn may_stay(&self) -> Vec<u64> {
         (0..self.order.len())
             .map(|place| self.previous[place].min(self.limit(place)))
@@ -82,18 +82,18 @@ impl Wish<'_> {
     }
 }
 
-/// Plans with as few moves as there can be:
+/// Plans a placement that moves as few replicas as possible:
 ///
-/// 1. What may stay stays (see [`Wish::may_stay`]).
-/// 2. Too many: they are taken off one by one as [`remove`] has it, the fullest domain first.
-/// 3. Too few: the others are placed one by one as the scheduler would.
-/// 4. If that ends in a dead end under several hard constraints, a joint solution is looked for: first for all of them,
-///    then for those that have no place.
+/// 1. Replicas that can stay do stay (see [`SpreadRequest::may_stay`]).
+/// 2. Surplus replicas are removed one by one by the rules of [`remove`], fullest domain first.
+/// 3. Missing replicas are placed one by one, as kube-scheduler would place them.
+/// 4. If that gets stuck under several hard constraints, a backtracking search tries to place all missing replicas together,
+///    and then only those that are still unplaced.
 ///
-/// A plan that is planned again comes out the same.
+/// Planning again from the result gives the same result.
 ///
 /// # Errors
-/// [`PlanError`]
+/// Returns a [`PlanError`] if the request is inconsistent or the work limit is reached.
 pub fn plan(wish: Wish<'_>) -> Result<Plan, PlanError> {
     if !wish.is_consistent() {
         return Err(PlanError::Places);
@@ -134,8 +134,8 @@ pub fn plan(wish: Wish<'_>) -> Result<Plan, PlanError> {
             for (staying, placed) in replicas.iter_mut().zip(placed.replicas) {
                 *staying += placed;
             }
-            // The search gave up, or there is no such solution. The few that are left are a smaller search, and the
-            // next plan would begin with it.
+            // The search gave up or found no solution. Searching for only the unplaced replicas is cheaper, and must happen
+            // now because the next plan would do it and so give a different result.
             let nowhere = vec![0; replicas.len()];
             let rest = (0 < unplaced && unplaced < left)
                 .then(|| place_all(wish, &replicas, &nowhere, unplaced))

@@ -1,6 +1,6 @@
-//! Where a pod goes best: the soft constraints.
+//! The Score phase: ranks feasible nodes by the soft (`ScheduleAnyway`) constraints.
 //!
-//! Scores are sums of doubles, as in the real plugin: it is the one place where its answers depend on them.
+//! Scores are sums of `f64`, as in kube-scheduler. This is the only part of the plugin whose results depend on floating point.
 
 use super::axis::{Axes, Axis};
 
@@ -10,25 +10,25 @@ pub const MAX_SCORE: i64 = 100;
 /// The score of one feasible node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Score {
-    /// The larger the worse. 0 for a node that is passed over.
+    /// The raw score; lower is better. It is 0 for a node that scoring ignores.
     pub raw: i64,
-    /// 0 to [`MAX_SCORE`], the larger the better.
+    /// The score from 0 to [`MAX_SCORE`]; higher is better.
     pub normalised: i64,
 }
 
-/// One term of the sum that is a node's raw score.
+/// Returns one constraint's contribution to a node's raw score.
 pub(crate) fn term(count: i64, weight: f64, max_skew: i64) -> f64 {
-    // Two roundings, as the reference has them: no fused multiply-add.
+    // Round twice, as kube-scheduler does. A fused multiply-add would give different results.
     let product = count as f64 * weight;
     product + (max_skew - 1) as f64
 }
 
-/// What a constraint with this many domains among the scored nodes weighs.
+/// Returns the weight of a constraint that has this many domains among the scored nodes.
 pub(crate) fn weight(domains: usize) -> f64 {
     ((domains + 2) as f64).ln()
 }
 
-/// A sum of terms as an integer: to the nearest, halves away from zero.
+/// Rounds a sum of terms to the nearest integer, with halves away from zero.
 #[expect(
     clippy::cast_possible_truncation,
     reason = "counts and weights keep it far below 2^53"
@@ -37,7 +37,7 @@ pub(crate) fn rounded(sum: f64) -> i64 {
     sum.round() as i64
 }
 
-/// Scores `feasible` (indices of nodes). `None`: no soft constraint applies. The result is in the order given.
+/// Scores the nodes whose indices are in `feasible`, in that order. Returns `None` if there is no soft constraint.
 pub fn score(axes: &Axes, feasible: &[usize]) -> Option<Vec<Score>> {
     if axes.soft.is_empty() {
         return None;
@@ -79,11 +79,11 @@ pub fn score(axes: &Axes, feasible: &[usize]) -> Option<Vec<Score>> {
     Some(raw.into_iter().map(normalise).collect())
 }
 
-/// One soft constraint over the nodes that are scored.
+/// The weight and domain counts of one soft constraint over the scored nodes.
 struct Terms<'a> {
     axis: &'a Axis,
     weight: f64,
-    /// Pods per domain; the last entry is for nodes without the key, which built-in defaults take for one more domain.
+    /// The pod count of each domain. The last entry is for nodes without the key, which built-in defaults treat as a domain.
     buckets: Vec<i64>,
 }
 
@@ -118,7 +118,7 @@ impl<'a> Terms<'a> {
         }
     }
 
-    /// `None`: the node lacks the key, and the term is left out.
+    /// Returns the node's term, or `None` if the node lacks the topology key.
     fn of(&self, node: usize) -> Option<f64> {
         self.axis.key.domain[node]?;
         let count = if self.axis.is_hostname() {
@@ -130,7 +130,7 @@ impl<'a> Terms<'a> {
     }
 }
 
-/// Where the pods of a node are counted: under its domain, or, without the key, together with the empty value.
+/// Returns the bucket in which a node's pods are counted: its domain, or the last bucket if its value is missing or empty.
 fn bucket_of(axis: &Axis, node: usize) -> usize {
     match axis.key.domain[node] {
         Some(domain) if !axis.key.values[domain as usize].is_empty() => domain as usize,

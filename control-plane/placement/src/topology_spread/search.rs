@@ -1,28 +1,28 @@
-//! A joint solution, where single decisions end in a dead end.
+//! A backtracking search for cases in which greedy placement gets stuck.
 //!
-//! One replica after the other, each where it fits best, can use up the only places from which several hard constraints
-//! could all go on. The search looks for any way to place all replicas, near to what the single decisions found. It is
-//! complete for small cases and gives up soon on large ones.
+//! Placing replicas one by one on the best node can reach a state in which no node satisfies all hard constraints, although a
+//! valid placement exists. The search looks for any placement of all replicas, starting near the greedy result. It is
+//! exhaustive for small inputs and gives up quickly on large ones.
 
 use super::{axis::Axes, filter::Filter, plan::Wish};
 
-/// How many domains are looked at before the search gives up: some hundredths of a second.
+/// The number of domain visits after which the search gives up, which takes tens of milliseconds.
 const MOST_WORK: u64 = 1 << 21;
 
-/// With more open places than this the search does not begin.
+/// The search is skipped if there are more candidate nodes than this.
 const MOST_PLACES: usize = 512;
 
-/// One hard constraint.
+/// The search state of one hard constraint.
 struct Bound {
-    /// Pods by domain, `None` where it does not count.
+    /// The pod count of each domain; `None` if the domain is not eligible.
     counts: Vec<Option<i64>>,
-    /// By domain: what open places may still add.
+    /// The pods that undecided nodes can still add to each domain.
     potential: Vec<i64>,
-    /// By domain: places in it that got replicas.
+    /// The number of nodes in each domain that received replicas.
     receivers: Vec<u32>,
-    /// What a count may lie above the minimum at most: `maxSkew`, less the pod itself where it is not in the count.
+    /// The most that a count may exceed the global minimum: `maxSkew`, minus 1 if the pod matches but is not counted.
     above: i64,
-    /// The minimum is 0 whatever the counts.
+    /// Whether `minDomains` is not met, so that the global minimum is always 0.
     no_minimum: bool,
     counts_copies: bool,
 }
@@ -30,19 +30,19 @@ struct Bound {
 struct Search<'a> {
     axes: &'a Axes,
     bounds: Vec<Bound>,
-    /// Places that may get replicas, in the order in which ties are broken.
+    /// The nodes that can receive replicas, in tie-break order.
     open: Vec<usize>,
     room: Vec<u64>,
-    /// Of the places from each one on, by its position in `open`.
+    /// Suffix sums: the free capacity of all nodes from each position in `open` onward.
     room_from: Vec<u64>,
-    /// What the single decisions put there.
+    /// The replicas that greedy placement put on each node in `open`.
     near: Vec<u64>,
     replicas: Vec<u64>,
     work: u64,
 }
 
-/// Places all `left` replicas beside those that stay; `near` is what single decisions made of it. `None`: there is no
-/// way, or none was found in time.
+/// Places all `left` replicas in addition to those `staying`, starting near the `greedy` result. Returns `None` if there is
+/// no solution or the work limit is reached.
 pub(super) fn place_all(
     wish: Wish<'_>,
     staying: &[u64],
@@ -50,7 +50,7 @@ pub(super) fn place_all(
     left: u64,
 ) -> Option<Vec<u64>> {
     if wish.axes.hard.len() < 2 {
-        // With one constraint there are no dead ends.
+        // Greedy placement cannot get stuck under a single constraint.
         return None;
     }
     let filter = Filter::beside(wish.axes, staying);
@@ -112,7 +112,7 @@ pub(super) fn place_all(
 }
 
 impl Search<'_> {
-    /// Whether the places from `at` on can take all that is left.
+    /// Assigns replicas to the nodes from position `at` onward. Returns whether all `left` replicas were placed.
     fn extend(&mut self, at: usize, left: u64, staying: &[u64]) -> bool {
         if at == self.open.len() {
             return left == 0 && self.is_allowed(staying);
@@ -133,7 +133,7 @@ impl Search<'_> {
         false
     }
 
-    /// Decides on a place, or takes that back.
+    /// Assigns `value` replicas to a node, or undoes that if `sign` is negative.
     fn put(&mut self, at: usize, value: u64, sign: i64) {
         let place = self.open[at];
         let room = i64::try_from(self.room[at]).unwrap_or(i64::MAX);
@@ -161,7 +161,7 @@ impl Search<'_> {
         }
     }
 
-    /// Whether no domain is too full already for any minimum that can still be reached.
+    /// Returns false if some domain already exceeds `maxSkew` for the highest global minimum that is still reachable.
     fn may_go_on(&mut self) -> bool {
         self.bounds.iter().all(|bound| {
             self.work += bound.counts.len() as u64 + 1;
@@ -185,7 +185,7 @@ impl Search<'_> {
     }
 }
 
-/// All values from `least` to `most`, those near to `from` first.
+/// Returns all values from `least` to `most`, in order of distance from `from`.
 fn outward(from: u64, least: u64, most: u64) -> impl Iterator<Item = u64> {
     let span = if least > most { 0 } else { most - least + 1 };
     let width = (from - least.min(from)).max(most - from);

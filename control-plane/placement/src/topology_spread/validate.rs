@@ -1,4 +1,4 @@
-//! Which constraints are refused, and where the fault is: the checks of the real API validation, in its order.
+//! Validation of topology spread constraints, with the checks of kube-apiserver in the same order.
 
 use std::collections::BTreeSet;
 
@@ -16,8 +16,8 @@ use super::{
 
 const POLICIES: [&str; 2] = ["Honor", "Ignore"];
 
-/// Checks the constraints of a pod as the API server does on creation: the keys of `matchLabelKeys` that the pod
-/// carries become part of the selector first. `path` is that of the list (`spec.topologySpreadConstraints`).
+/// Validates a pod's constraints as kube-apiserver does on creation, which first merges `matchLabelKeys` into the selector.
+/// `path` is the field path of the list (`spec.topologySpreadConstraints`).
 pub fn validate_pod(
     constraints: &[TopologySpreadConstraint],
     pod_labels: &Labels,
@@ -30,7 +30,7 @@ pub fn validate_pod(
     validate(&merged, path)
 }
 
-/// Checks the constraints of a pod template, which are taken as they stand.
+/// Validates the constraints of a pod template, without merging `matchLabelKeys`.
 pub fn validate(constraints: &[TopologySpreadConstraint], path: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
     for (index, constraint) in constraints.iter().enumerate() {
@@ -41,7 +41,7 @@ pub fn validate(constraints: &[TopologySpreadConstraint], path: &str) -> Vec<Fie
     errors
 }
 
-/// The constraint as the API server stores it with a pod.
+/// Merges `matchLabelKeys` into the selector, as kube-apiserver does when it stores a pod.
 pub fn merge_keys(
     constraint: &TopologySpreadConstraint,
     pod_labels: &Labels,
@@ -105,7 +105,7 @@ fn check(
     }
 }
 
-/// What makes two constraints one: key and action.
+/// Formats the pair that must be unique among constraints: `topologyKey` and `whenUnsatisfiable`.
 pub(super) fn pair(constraint: &TopologySpreadConstraint) -> String {
     format!(
         "{{{}, {}}}",
@@ -179,7 +179,7 @@ fn check_keys(constraint: &TopologySpreadConstraint, path: &str, errors: &mut Ve
         .collect();
     for expression in selector.match_expressions.iter().flatten() {
         let key = expression.key.as_str();
-        // The path is the real one's: the index stands directly under the constraint.
+        // kube-apiserver reports this path, with the index directly below the constraint.
         if let Some(index) = keys.iter().rposition(|listed| listed == key)
             && seen.contains(key)
         {

@@ -26,7 +26,7 @@ fn room_is_estimated_as_in_the_reference() {
         if case["expect"] == json!({field: got}) {
             Outcome::Same
         } else if got == i64::from(i32::MAX) && case["expect"][field].as_i64() != Some(got) {
-            // What is larger is cut to 32 bits there, whatever that makes of it; here it is as many as can be said.
+            // Karmada truncates larger counts to 32 bits, whereas Evenkeel saturates at `i32::MAX`.
             Outcome::Deviates("the count is cut to 32 bits")
         } else {
             Outcome::Wrong(Value::from(got).to_string())

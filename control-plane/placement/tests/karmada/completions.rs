@@ -38,7 +38,7 @@ fn completions_are_divided_as_in_the_reference() {
     );
 }
 
-/// Of an error only that there is one is compared.
+/// Replaces error messages with `true`, because only the presence of an error is compared.
 fn without_texts(expect: &Value) -> Value {
     if expect.get("error").is_some() {
         return json!({"error": true});

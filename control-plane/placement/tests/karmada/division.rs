@@ -75,7 +75,7 @@ fn agrees(got: &Result<Vec<TargetCluster>, DivisionError>, expect: &Value) -> bo
     }
 }
 
-/// Which defect explains the reference's answer.
+/// Returns the known Karmada defect, if any, that explains a differing result.
 fn defect(
     spec: &ResourceBindingSpec,
     candidates: &[Candidate<'_>],
@@ -90,7 +90,7 @@ fn defect(
     if spec.replicas == 0 && empty && got.as_ref().is_ok_and(kept) {
         return Some("a workload that is scaled to zero loses all its clusters");
     }
-    // What was assigned here, and what is free: in the first the sums per cluster, in the second the sum over all.
+    // Karmada's 32-bit arithmetic can overflow in a cluster's current plus free replicas, or in the sum over all clusters.
     let own = |name: &str| {
         let own = spec.clusters.iter().find(|target| target.name == name);
         own.filter(|_| fresh)

@@ -53,7 +53,7 @@ fn groups_are_chosen_as_in_the_reference() {
         if answer(&got) {
             return Outcome::Same;
         }
-        // The reference's answer has to be the one that the defect makes of it.
+        // A deviation is accepted only if simulating the defect reproduces Karmada's result.
         match defective(&placement, &candidates, need) {
             Some((defect, theirs)) if answer(&theirs) => Outcome::Deviates(defect),
             _ => Outcome::Wrong(format!("{got:?}")),
@@ -90,7 +90,7 @@ const EXCEEDED: &str =
 const FIELDS: &str =
     "constraints by zone, provider and label are accepted, and then fail or have no effect";
 
-/// What the reference's defects make of constraints, and which one it is; `None` where it has none.
+/// Returns the known Karmada defect that affects these constraints and the result that it causes, or `None` if none does.
 fn defective(
     placement: &Placement,
     candidates: &[Candidate<'_>],
@@ -151,7 +151,7 @@ fn defective(
     Some((FIELDS, None)).filter(|_| ignored)
 }
 
-/// `cluster` or `region`, or neither.
+/// Returns the constraint's field if it is `cluster` or `region`, the two that Karmada implements.
 fn field(constraint: &SpreadConstraint) -> Option<SpreadField> {
     if !constraint.spread_by_label.is_empty() {
         return None;
@@ -161,7 +161,7 @@ fn field(constraint: &SpreadConstraint) -> Option<SpreadField> {
     field.filter(|field| matches!(field, SpreadField::Cluster | SpreadField::Region))
 }
 
-/// Weighted without dynamic weights, with a list or without any preference: `{}` does not count.
+/// Returns whether Karmada treats the weights as static: a static list or no `weightPreference`, but not an empty one.
 fn is_static(placement: &Placement) -> bool {
     placement
         .replica_scheduling

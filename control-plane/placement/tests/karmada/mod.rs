@@ -1,9 +1,9 @@
-//! The rules here against answers of the reference implementation (`tests/data/karmada-vectors`).
-//! `EVENKEEL_KARMADA_VECTORS` names another directory of such answers.
+//! Compares the scheduler with results recorded from Karmada (`tests/data/karmada-vectors` and `karmada-recorded`).
+//! Set `EVENKEEL_KARMADA_VECTORS` to use another directory of recordings.
 //!
-//! Every case runs. An answer that differs is wrong, unless the reference's is one of the defects that its README names
-//! and that we do not want: a test says of such a case which defect explains the reference's answer. Those of the
-//! repository's own directory are listed one by one in `deviations.txt`; one that is listed and agrees is an error too.
+//! Every case runs. A differing result fails, unless the test attributes it to a Karmada defect that the recordings' README
+//! describes and that Evenkeel deliberately does not copy. For the repository's own recordings, `deviations.txt` lists each
+//! such case, and a listed case that agrees with Karmada also fails.
 
 mod affinity;
 mod capacity;
@@ -20,17 +20,17 @@ use serde_json::Value;
 
 const DEVIATIONS: &str = include_str!("deviations.txt");
 
-/// What a rule makes of a case.
+/// The result of comparing one case.
 enum Outcome {
-    /// The reference's answer.
+    /// The result equals Karmada's.
     Same,
-    /// Another one, because the reference's is this defect.
+    /// The result differs because of this known Karmada defect.
     Deviates(&'static str),
-    /// Another one.
+    /// The result differs for no known reason.
     Wrong(String),
 }
 
-/// Where the vectors are, and whether they are the repository's own.
+/// Returns the directories of the vectors, and whether they are the repository's own.
 fn folders() -> (Vec<PathBuf>, bool) {
     let own = |folder| {
         PathBuf::from(env!("CARGO_MANIFEST_DIR"))
@@ -46,12 +46,12 @@ fn folders() -> (Vec<PathBuf>, bool) {
     }
 }
 
-/// Runs a rule over all cases of a topic.
+/// Runs `rule` on all cases of a topic.
 fn check(topic: &str, rule: impl Fn(&Value) -> Outcome) {
     let (folders, own) = folders();
     let mut text = String::new();
     for folder in &folders {
-        // Not every topic has more cases.
+        // Not every directory has cases for every topic.
         if let Ok(file) = std::fs::File::open(folder.join(format!("{topic}.jsonl.gz"))) {
             flate2::read::GzDecoder::new(file)
                 .read_to_string(&mut text)
@@ -65,7 +65,7 @@ fn check(topic: &str, rule: impl Fn(&Value) -> Outcome) {
     assert!(!cases.is_empty(), "no case of {topic} in {folders:?}");
     let (mut wrong, mut deviations) = (Vec::new(), BTreeMap::new());
     for case in &cases {
-        // One that panics is named like the others.
+        // Catch a panic so that its case is reported like any other failure.
         let outcome = std::panic::catch_unwind(AssertUnwindSafe(|| rule(case)));
         match outcome.unwrap_or_else(|_| Outcome::Wrong("a panic".to_owned())) {
             Outcome::Same => {}
@@ -94,7 +94,7 @@ fn check(topic: &str, rule: impl Fn(&Value) -> Outcome) {
     }
 }
 
-/// For a rule without deviations: the answer has to be the expected one.
+/// Checks a topic without known deviations: every result must equal the recorded one.
 fn exact(topic: &str, answer: impl Fn(&Value) -> Value, part: impl Fn(&Value) -> Value) {
     check(topic, |case| {
         let got = answer(&case["input"]);

@@ -1,4 +1,4 @@
-//! Capacity at sizes that no cluster has.
+//! Capacity estimation: extreme sizes, component sets, pending pods and caching.
 
 use evenkeel_placement::{
     capacity::{self, Replica, Taken},
@@ -76,7 +76,7 @@ fn sets_share_nodes() {
     }
 }
 
-/// 5683 of the reference: every question took something from the room that the next one found.
+/// An estimate must not reduce the capacity that later estimates see (Karmada issue 5683).
 #[test]
 fn a_question_takes_nothing_from_the_next() {
     let resources = cluster(9);
@@ -94,7 +94,7 @@ fn a_question_takes_nothing_from_the_next() {
     assert_eq!(resources, before);
 }
 
-/// Regression: a pod that is in the report and on no node yet left the room of its node to the next one.
+/// A pending pod must reduce capacity even though the node counts per resource model do not include it.
 #[test]
 fn pods_without_a_node_take_room_where_nodes_are_reported_by_size() {
     let room = |pending: &str, taken: i64| {
@@ -124,7 +124,7 @@ fn pods_without_a_node_take_room_where_nodes_are_reported_by_size() {
     assert_eq!(room("9", 0), 0);
 }
 
-/// What is remembered of one cluster's sizes is not taken for another's.
+/// Results cached for one cluster's resource models must not be used for a cluster with different models.
 #[test]
 fn many_clusters_are_asked_as_one_by_one() {
     let cluster = |cpu: u64, nodes: i64| {
@@ -144,7 +144,7 @@ fn many_clusters_are_asked_as_one_by_one() {
     };
     let needs = requirements("2");
     let mut replica = Replica::new(Some(&needs));
-    // More lists than are remembered, and each asked for again.
+    // Use more model lists than the cache holds, and evaluate each one twice.
     for round in 0..2 {
         for cpu in 0..20 {
             let nodes = i64::try_from(cpu).unwrap() + round;

@@ -1,4 +1,4 @@
-//! Spread over the cells that agents report, and how it is restored.
+//! Topology spread over the cells that agents report, and rebalancing.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -19,8 +19,8 @@ use serde_json::{Value, json};
 const ZONE: &str = "topology.kubernetes.io/zone";
 const ARCH: &str = "kubernetes.io/arch";
 
-/// `a:5` is a cell in zone a with room for 5 pods; `a:5:arm64` one of another architecture, `a:5!` one with a taint,
-/// `a:5?` one without a node that is Ready, and `a:5+` one whose nodes would come for pods.
+/// Builds a cluster. `a:5` is a cell in zone a with capacity for 5 pods. `a:5:arm64` has another architecture, `a:5!` has a
+/// taint, `a:5?` has no Ready node, and `a:5+` has only nodes that an autoscaler would add.
 fn cluster(name: &str, cells: &[&str]) -> ClusterView {
     let mut empty = Vec::new();
     let mut shown = Vec::new();
@@ -121,7 +121,7 @@ fn what_a_member_really_has_decides() {
             "m=4",
         ),
         (
-            "a zone without room holds the others back",
+            "a full zone limits the others through maxSkew",
             vec![("m", vec!["a:1"]), ("n", vec!["b:9"])],
             5,
             &none,
@@ -129,7 +129,7 @@ fn what_a_member_really_has_decides() {
             "m=1 n=2",
         ),
         (
-            "a zone without a node that is Ready is none",
+            "a zone without a Ready node is not a domain",
             vec![("m", vec!["a:9?"]), ("n", vec!["b:9"])],
             3,
             &none,
@@ -137,7 +137,7 @@ fn what_a_member_really_has_decides() {
             "n=3",
         ),
         (
-            "a taint keeps off, and its zone counts",
+            "a tainted zone gets no replicas but counts as a domain",
             vec![("m", vec!["a:9!"]), ("n", vec!["b:9"])],
             3,
             &none,
@@ -145,7 +145,7 @@ fn what_a_member_really_has_decides() {
             "n=1",
         ),
         (
-            "unless taints are honoured",
+            "nodeTaintsPolicy Honor excludes a tainted zone",
             vec![("m", vec!["a:9!"]), ("n", vec!["b:9"])],
             3,
             &honor,
@@ -153,7 +153,7 @@ fn what_a_member_really_has_decides() {
             "n=3",
         ),
         (
-            "or tolerated",
+            "a tolerated taint excludes nothing",
             vec![("m", vec!["a:9!"]), ("n", vec!["b:9"])],
             3,
             &none,
@@ -161,7 +161,7 @@ fn what_a_member_really_has_decides() {
             "m=2 n=1",
         ),
         (
-            "nodes that the pods do not want are no places",
+            "nodes that fail the node selector are not a domain",
             vec![("m", vec!["a:9:arm64"]), ("n", vec!["b:9"])],
             3,
             &none,
@@ -169,7 +169,7 @@ fn what_a_member_really_has_decides() {
             "n=3",
         ),
         (
-            "unless affinity is ignored: then they are, and stay empty",
+            "with nodeAffinityPolicy Ignore they count, and stay empty",
             vec![("m", vec!["a:9:arm64"]), ("n", vec!["b:9"])],
             3,
             &ignore,
@@ -177,7 +177,7 @@ fn what_a_member_really_has_decides() {
             "n=1",
         ),
         (
-            "fewer zones than there are to be",
+            "fewer zones than minDomains",
             vec![("m", vec!["a:9"]), ("n", vec!["b:9"])],
             5,
             &three,
@@ -185,7 +185,7 @@ fn what_a_member_really_has_decides() {
             "m=1 n=1",
         ),
         (
-            "a label that nobody reports keeps nothing off",
+            "an unreported label excludes no node",
             vec![("m", vec!["a:9"]), ("n", vec!["b:9"])],
             3,
             &none,
@@ -193,7 +193,7 @@ fn what_a_member_really_has_decides() {
             "m=2 n=1",
         ),
         (
-            "an affinity that is known in part",
+            "an affinity term with reported and unreported labels",
             vec![("m", vec!["a:9:arm64"]), ("n", vec!["b:9"])],
             3,
             &none,
@@ -204,7 +204,7 @@ fn what_a_member_really_has_decides() {
             "n=3",
         ),
         (
-            "or not at all",
+            "an affinity term with only unreported labels",
             vec![("m", vec!["a:9:arm64"]), ("n", vec!["b:9"])],
             3,
             &none,
@@ -214,7 +214,7 @@ fn what_a_member_really_has_decides() {
             "m=2 n=1",
         ),
         (
-            "a pool that would grow is a place",
+            "a pool that can scale up receives replicas",
             vec![("m", vec!["a:9+"]), ("n", vec!["b:9"])],
             4,
             &none,
@@ -247,7 +247,7 @@ fn what_a_member_really_has_decides() {
     }
 }
 
-/// An empty selector counts no pods, as in Kubernetes; with keys it counts those that have the same values.
+/// As in Kubernetes, an empty selector counts no pods. With `matchLabelKeys` it counts pods that have the same values.
 #[test]
 fn keys_to_match_say_which_pods_count() {
     let fleet = [cluster("m", &["a:1"]), cluster("n", &["b:9"])];
@@ -287,7 +287,7 @@ fn replicas_go_where_they_are_missing_by_what_agents_see() {
         };
         assert_eq!(shares(&decide(asked, &fleet).clusters), expected);
     }
-    // One replica too many goes from where they are, and that is the zone that has most.
+    // Scaling down removes a replica from the zone with the most reported pods.
     let fewer = self::binding(4, &over_zones(&json!({})), &[("m", 3), ("n", 2)]);
     for (seen, expected) in [(pods(3, 0), "m=2 n=2"), (pods(0, 3), "m=2 n=2")] {
         let held: [(&str, &[CellPods]); 1] = [("m", &seen)];
@@ -375,23 +375,23 @@ fn an_imbalance_is_seen_where_agents_tell_of_it() {
     assert_eq!(
         look(&[("m", 4), ("n", 2)], Some((2, 1))),
         Balance::Unknown,
-        "one is on its way"
+        "one pod is not reported yet"
     );
     let Balance::Violated(found) = look(&[("m", 2), ("n", 6)], Some((1, 1))) else {
-        panic!("it is violated");
+        panic!("expected a violation");
     };
     assert_eq!(found.excess, (4, 0));
     assert!(found.message.contains("6 pods"), "{}", found.message);
     assert_eq!(shares(&found.better.unwrap()), "m=5 n=3");
-    // Within a cluster it is for its scheduler: one more is likely to come where there is none.
+    // The member's scheduler picks the zone, and is predicted to put another replica in the empty one.
     let Balance::Violated(found) = look(&[("m", 4), ("n", 2)], Some((4, 0))) else {
-        panic!("it is violated");
+        panic!("expected a violation");
     };
     assert_eq!(shares(&found.better.unwrap()), "m=5 n=1");
 }
 
-/// What was tried in vain is tried again when the cells change. Their room is no such change: it does all the time, and the
-/// clusters' order with it.
+/// A failed rebalance is retried when the cells' fingerprint changes. Capacity must not affect the fingerprint, because it
+/// changes constantly, and the order of clusters with it.
 #[test]
 fn room_is_no_reason_to_try_again() {
     let placement = over_zones(&json!({}));
@@ -412,7 +412,7 @@ fn room_is_no_reason_to_try_again() {
 /// Pods by cluster and zone.
 type Pods = BTreeMap<String, BTreeMap<String, i32>>;
 
-/// A member takes pods from where it has most of them, and puts them where it has fewest.
+/// Simulates members, which remove pods from their fullest zone and add pods to their emptiest.
 fn follow(pods: &mut Pods, to: &[TargetCluster]) {
     for (name, cells) in pods {
         let wanted = to.iter().find(|target| target.name == *name);
@@ -442,7 +442,7 @@ fn follow(pods: &mut Pods, to: &[TargetCluster]) {
 }
 
 proptest! {
-    /// Every move makes it better, moves few replicas and loses none, so that there is a last one.
+    /// Every step reduces the excess, moves few replicas and loses none, so rebalancing terminates.
     #[test]
     fn moves_make_it_better_and_end(
         spots in prop::collection::vec(prop::collection::btree_map("[a-d]", 0..7_i32, 1..4), 2..6),
@@ -461,11 +461,11 @@ proptest! {
         let action = if soft { "ScheduleAnyway" } else { "DoNotSchedule" };
         let placement = over_zones(&json!({"maxSkew": max_skew, "whenUnsatisfiable": action}));
         let total: i32 = pods.values().flat_map(BTreeMap::values).sum();
-        // What has no pods has no spread to keep.
+        // A workload without pods has no spread to check.
         prop_assume!(total > 0);
         let mut before = None;
         for moves in 0.. {
-            prop_assert!(moves <= total, "it never ends");
+            prop_assert!(moves <= total, "rebalancing does not terminate");
             let seen: Vec<(&str, Vec<CellPods>)> = pods
                 .iter()
                 .map(|(name, cells)| {
@@ -487,7 +487,7 @@ proptest! {
                     found.better
                 }
                 Balance::Kept => None,
-                Balance::Unknown => return Err(TestCaseError::fail("all is told")),
+                Balance::Unknown => return Err(TestCaseError::fail("the balance is Unknown although all pods are reported")),
             };
             let Some(better) = better else {
                 break;

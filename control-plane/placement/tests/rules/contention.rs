@@ -1,4 +1,4 @@
-//! What other workloads mean for a decision, and what is said of it.
+//! The effect of other workloads on a decision (reservations, workload affinity), and the explanation of a decision.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -69,7 +69,7 @@ fn room_that_others_were_given_is_not_given_twice() {
     assert_eq!(shares(&decide(asked, &fleet)), ["b=8"]);
 }
 
-/// 4708, 1385 of the reference: what was placed in quick succession all went where the last report had seen room.
+/// Workloads scheduled in quick succession must not overcommit the last reported capacity (Karmada issues 4708 and 1385).
 #[test]
 fn many_that_are_placed_at_once_share_the_room_that_was_reported() {
     let room = |used: i64| {
@@ -120,7 +120,7 @@ fn many_that_are_placed_at_once_share_the_room_that_was_reported() {
     let last = place(&mut occupancy, &fleet, 4, 0);
     assert_eq!((last.scheduled, last.clusters.len()), (false, 0));
 
-    // The agents see the replicas, and then report them: what is counted there is not counted twice.
+    // After the agents observe and report the replicas, they must not be counted twice.
     for (number, decision) in placed.iter().enumerate() {
         let copies = decision.clusters.iter().map(|target| Copy {
             cluster: &target.name,
@@ -158,13 +158,19 @@ type Names = &'static [&'static str];
 fn workloads_are_together_or_apart_and_keep_their_places() {
     let fleet = ["a", "b", "c"].map(|name| cluster(name, "eu", 10));
     let table: [(&str, Option<Names>, Names, Names, Names); 6] = [
-        ("nobody else", None, &[], &[], &["a", "b", "c"]),
-        ("near", Some(&["b", "c"]), &[], &[], &["b", "c"]),
-        ("nowhere is everybody", Some(&[]), &[], &[], &[]),
-        ("apart", None, &["b"], &[], &["a", "c"]),
+        ("no other workloads", None, &[], &[], &["a", "b", "c"]),
+        ("affinity", Some(&["b", "c"]), &[], &[], &["b", "c"]),
+        (
+            "no cluster has the whole affinity group",
+            Some(&[]),
+            &[],
+            &[],
+            &[],
+        ),
+        ("anti-affinity", None, &["b"], &[], &["a", "c"]),
         ("both", Some(&["a", "b"]), &["b"], &[], &["a"]),
         (
-            "it has one already",
+            "a current cluster is kept",
             Some(&["b"]),
             &["a"],
             &["a"],
@@ -198,7 +204,7 @@ fn workloads_are_together_or_apart_and_keep_their_places() {
     }
 }
 
-/// Who asks how it comes about gets the same decision, and every cluster exactly once in every term.
+/// Requesting an explanation does not change the decision, and every term lists every cluster exactly once.
 #[test]
 fn a_decision_accounts_for_every_cluster() {
     let mut fleet = vec![
@@ -244,7 +250,7 @@ fn a_decision_accounts_for_every_cluster() {
             ..Asked::of(&binding)
         };
         let mut told = decide(asked, &fleet);
-        let account = told.account.take().expect("it was asked for");
+        let account = told.account.take().expect("an explanation was requested");
         assert_eq!(told, plain, "{placement}");
         for term in &account.terms {
             assert_eq!(term.clusters.len(), fleet.len(), "{placement}");
@@ -284,7 +290,7 @@ fn one_line_says_who_was_chosen_and_another_why_others_were_not() {
     assert_eq!(decision.message, "3 replicas placed in 1 cluster: a (3).");
     assert_eq!(
         decision.against(),
-        "Not chosen: 1 cluster(s) is being deleted, 1 cluster(s) were not needed."
+        "Not chosen: 1 cluster(s) is being deleted, 1 cluster(s) were eligible but not needed."
     );
     let many: Vec<_> = (0..9).map(|n| cluster(&format!("m{n}"), "eu", 1)).collect();
     let decision = decide(Asked::of(&binding(0, &json!({}))), &many);

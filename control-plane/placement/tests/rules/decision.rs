@@ -1,4 +1,4 @@
-//! Decisions: a table of cases, and what holds of all of them.
+//! Table and property tests of scheduling decisions.
 
 use std::sync::Arc;
 
@@ -86,7 +86,7 @@ fn decisions() {
     ];
     let table: &[(&str, Value, Names, Names, &str)] = &[
         (
-            "no placement takes all that fit",
+            "an empty placement selects all eligible clusters",
             json!({}),
             &[],
             &["a", "c"],
@@ -135,14 +135,14 @@ fn decisions() {
             reason::NO_CLUSTER_FIT,
         ),
         (
-            "nothing fits: the last placement stays",
+            "nothing fits: the previous placement is kept",
             json!({"clusterAffinity": {"clusterNames": ["nowhere"]}}),
             &["a"],
             &["a"],
             reason::NO_CLUSTER_FIT,
         ),
         (
-            "a cluster that goes is dropped, the last one too",
+            "a terminating cluster is dropped, even the last one",
             json!({"clusterAffinity": {"clusterNames": ["e"]}}),
             &["e"],
             &[],
@@ -156,7 +156,7 @@ fn decisions() {
             reason::SUCCESS,
         ),
         (
-            "duplicated said aloud",
+            "explicit Duplicated",
             json!({"replicaScheduling": {"replicaSchedulingType": "Duplicated"}}),
             &[],
             &["a", "c"],
@@ -229,7 +229,7 @@ fn what_waits_for_something_stays_where_it_is() {
     assert_eq!(decision.message, message);
 }
 
-/// A cluster in a region and a zone, with room for so many pods.
+/// Builds a cluster with a region, one zone, and capacity for `pods` pods.
 fn roomy(name: &str, region: &str, pods: u32) -> ClusterView {
     let summary = json!({"allocatable": {"pods": pods.to_string()}});
     ClusterView {
@@ -247,7 +247,7 @@ fn divided(preference: &str, weights: &Value) -> Value {
     json!({"replicaSchedulingType": "Divided", "replicaDivisionPreference": preference, "weightPreference": weights})
 }
 
-/// Where replicas are, as `a=2`.
+/// Formats the assignment as entries like `a=2`.
 fn shares(decision: &Decision) -> Vec<String> {
     let share = |target: &TargetCluster| format!("{}={}", target.name, target.replicas);
     decision.clusters.iter().map(share).collect()
@@ -280,7 +280,7 @@ fn replicas_are_shared() {
     ];
     let table: Vec<Case> = vec![
         (
-            "by fixed weights",
+            "static weights",
             json!({"replicaScheduling": by_weight}),
             8,
             &[],
@@ -288,7 +288,7 @@ fn replicas_are_shared() {
             reason::SUCCESS,
         ),
         (
-            "by what is free",
+            "dynamic weights",
             json!({"replicaScheduling": dynamic()}),
             6,
             &[],
@@ -296,7 +296,7 @@ fn replicas_are_shared() {
             reason::SUCCESS,
         ),
         (
-            "in few clusters",
+            "Aggregated",
             json!({"replicaScheduling": divided("Aggregated", &Value::Null)}),
             25,
             &[],
@@ -304,7 +304,7 @@ fn replicas_are_shared() {
             reason::SUCCESS,
         ),
         (
-            "what runs stays, whatever is free",
+            "running replicas stay regardless of free capacity",
             json!({"replicaScheduling": dynamic()}),
             6,
             &[("a", 6)],
@@ -312,7 +312,7 @@ fn replicas_are_shared() {
             reason::SUCCESS,
         ),
         (
-            "only what is new is divided",
+            "only additional replicas are divided",
             json!({"replicaScheduling": dynamic()}),
             12,
             &[("a", 6)],
@@ -320,7 +320,7 @@ fn replicas_are_shared() {
             reason::SUCCESS,
         ),
         (
-            "too little room: the last placement stays",
+            "insufficient capacity: the previous placement is kept",
             json!({"replicaScheduling": dynamic()}),
             100,
             &[("a", 6)],
@@ -352,7 +352,7 @@ fn replicas_are_shared() {
             reason::UNSCHEDULABLE,
         ),
         (
-            "a choice that stands is kept, and added to",
+            "an existing selection is kept and extended",
             json!({"spreadConstraints": [spread("region", 2, 2), spread("cluster", 2, 3)]}),
             3,
             &[("a", 3), ("d", 3)],
@@ -368,7 +368,7 @@ fn replicas_are_shared() {
             reason::SUCCESS,
         ),
         (
-            "spread as far as there is room",
+            "spread as far as capacity allows",
             json!({"topologySpreadConstraints": [zone("DoNotSchedule")]}),
             70,
             &[],
@@ -386,7 +386,7 @@ fn replicas_are_shared() {
             reason::SUCCESS,
         ),
         (
-            "a later term when the first has too little room",
+            "a later term when the first lacks capacity",
             json!({"clusterAffinities": [{"affinityName": "one", "clusterNames": ["a"]},
                 {"affinityName": "two", "clusterNames": ["b"]}], "replicaScheduling": dynamic()}),
             14,
@@ -472,8 +472,8 @@ fn what_has_no_place_is_said_in_words() {
     assert_eq!(shares(&decision), ["a=2", "b=3"]);
     assert_eq!(
         decision.message,
-        "4 of 9 replicas have no place: 1 place(s): full, 1 place(s): has no label topology.kubernetes.io/region, \
-         1 place(s): topology.kubernetes.io/region=us holds 3, the least 2: skew would be 2 of at most 1."
+        "4 of 9 replicas cannot be placed under the topology spread constraints: 1 group(s) of nodes had no free capacity, \
+         1 group(s) of nodes had no label topology.kubernetes.io/region (the topologyKey), 1 group(s) of nodes would exceed maxSkew 1 in topology.kubernetes.io/region=us (3 pods, global minimum 2, skew would be 2)."
     );
 }
 
@@ -542,9 +542,9 @@ fn any_placement() -> impl Strategy<Value = Value> {
 proptest! {
     #![proptest_config(crate::cases::cases(1500))]
 
-    /// A decision that was carried out is made again, and changes nothing; where it left a cluster that would not get
-    /// the workload anew, the choice is another, and stands at the latest when there is no such cluster left. A workload
-    /// that runs on a cluster that stays never ends up nowhere; nothing is placed on a cluster that goes.
+    /// Rescheduling an applied decision changes nothing, unless it dropped a cluster that was eligible only because it had
+    /// the workload; decisions are stable once no such cluster remains. A workload on a surviving cluster always keeps some
+    /// cluster, and nothing is placed on a terminating one.
     #[test]
     fn decisions_are_stable_and_never_empty_a_running_workload(
         fleet in proptest::collection::vec(any_cluster(), 0..7),

@@ -1,4 +1,4 @@
-//! Division: what must hold of it at any size.
+//! Properties of replica division.
 
 use evenkeel_placement::{
     division::{
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use crate::cases::cases;
 
-/// One seat after the other, by the definition.
+/// Allocates seats one at a time, following the definition of Webster's method.
 fn seat_by_seat(parties: &mut [Party<'_>], seats: i64, tie: ByName) {
     for _ in 0..seats {
         let best = parties.iter_mut().max_by(|a, b| {
@@ -93,8 +93,8 @@ fn any_strategy() -> impl Strategy<Value = Value> {
 proptest! {
     #![proptest_config(cases(2000))]
 
-    /// Divided once more, with the same room less what was taken, it stays as it is; and in whatever order the candidates
-    /// come, save where capacities tie.
+    /// Dividing again, with each cluster's free capacity reduced by the replicas that it gained, must give the same
+    /// assignment.
     #[test]
     fn a_division_stands(
         strategy in any_strategy(),
@@ -137,7 +137,7 @@ proptest! {
     }
 }
 
-/// Replicas by cluster; completions that they have, and that they are to have.
+/// A test case: its name, then by cluster the replicas, the current completions and the expected completions.
 type Move = (
     &'static str,
     &'static [(&'static str, i32)],
@@ -145,8 +145,8 @@ type Move = (
     &'static [(&'static str, i64)],
 );
 
-/// A Job's completions cannot be changed: what moved away from one cluster changed the shares of the others, and their members
-/// refused them.
+/// A Job's `completions` is immutable, so a move away from one cluster must not change the shares of the others. Their API
+/// servers would reject the update.
 #[test]
 fn completions_stay_where_they_are_and_the_rest_goes_to_the_new() {
     let on = |all: &[(&str, i32)]| -> Vec<TargetCluster> {
@@ -159,13 +159,13 @@ fn completions_stay_where_they_are_and_the_rest_goes_to_the_new() {
     };
     let table: [Move; 5] = [
         (
-            "one took another's place",
+            "one cluster replaced another",
             &[("a", 3), ("c", 4), ("d", 3)],
             &[("a", 3), ("c", 4)],
             &[("a", 3), ("c", 4), ("d", 3)],
         ),
         (
-            "two did",
+            "two clusters are new",
             &[("a", 3), ("d", 5), ("e", 2)],
             &[("a", 3)],
             &[("a", 3), ("d", 5), ("e", 2)],
@@ -177,13 +177,13 @@ fn completions_stay_where_they_are_and_the_rest_goes_to_the_new() {
             &[("a", 4), ("b", 6)],
         ),
         (
-            "nobody takes the rest",
+            "no new cluster takes the remainder",
             &[("a", 5)],
             &[("a", 5)],
             &[("a", 10)],
         ),
         (
-            "more is held than wanted",
+            "the current shares exceed the total",
             &[("a", 5), ("b", 5)],
             &[("a", 9), ("b", 9)],
             &[("a", 5), ("b", 5)],

@@ -1,4 +1,4 @@
-//! The choice of groups against a walk of all sets.
+//! Compares group selection with an exhaustive enumeration.
 
 use evenkeel_placement::cluster_spread::{
     choose::{Group, choose},
@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use crate::cases::cases;
 
-/// All sets, as the reference walks them.
+/// Selects groups by enumerating all sets, as Karmada does.
 fn walk(groups: &[Group<'_>], limits: Limits, clusters: usize) -> Option<Vec<usize>> {
     fn extend(
         sorted: &[(usize, &Group<'_>)],
@@ -116,7 +116,7 @@ fn two_hundred_regions_are_chosen_at_once() {
     assert!(chosen.iter().map(|&at| groups[at].size).sum::<usize>() >= 150);
 }
 
-/// Sizes beyond all tables: the answer is good, though not the best, and it comes soon.
+/// An input too large for the exact search must quickly give a valid, though not optimal, result.
 #[test]
 fn ten_thousand_groups() {
     let names: Vec<String> = (0..10_000).map(|at| format!("r{at:05}")).collect();

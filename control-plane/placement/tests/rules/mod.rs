@@ -1,4 +1,4 @@
-//! Tables and properties of decisions, groups, division and capacity.
+//! Table and property tests of decisions, group selection, replica division and capacity.
 
 mod capacity;
 mod cells;

@@ -1,4 +1,4 @@
-//! Sizes that no fleet has end in a result or an error, soon.
+//! Inputs far larger than any real fleet must quickly give a result or an error.
 
 use evenkeel_placement::topology_spread::{
     axis::Axes,
@@ -74,7 +74,7 @@ fn nothing_at_all() {
     assert_eq!(
         planned(&none, &[0, 0], MANY).replicas,
         [MANY, 0],
-        "without constraints the least name takes all"
+        "without constraints the first node by name gets all replicas"
     );
 }
 

@@ -1,4 +1,4 @@
-//! Scaling down by the rules as they are written, one replica after the other.
+//! Compares scaling down with a naive implementation of its rules that removes one replica at a time.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -13,7 +13,7 @@ use crate::{
     },
 };
 
-/// One constraint with the replicas counted in: pods by domain, and by place the domain that a replica there is counted in.
+/// One constraint's pod count per domain, including the replicas, and the domain that counts each node's replicas.
 struct Counted {
     pods: BTreeMap<usize, i64>,
     domain: Vec<Option<usize>>,
@@ -30,7 +30,7 @@ impl Counted {
             !all || kind.iter().all(|axis| axis.domains()[place].is_some())
         };
         let by_place = !hard && axis.is_hostname();
-        // Places without the label count with those whose label is empty.
+        // Nodes without the label are counted together with those whose value is empty.
         let empty = axis.values().iter().position(String::is_empty);
         let empty = empty.unwrap_or(axis.values().len());
         let mut counted = Self {
@@ -65,7 +65,7 @@ impl Counted {
         Some(self.pods[&self.domain[place]?])
     }
 
-    /// Whether one less there increases the skew.
+    /// Returns whether removing a replica from the node increases the skew.
     fn worsens(&self, place: usize) -> bool {
         let enough = i64::try_from(self.pods.len()).unwrap() >= self.min_domains;
         enough

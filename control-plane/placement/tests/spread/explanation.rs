@@ -1,4 +1,4 @@
-//! What an explanation says, as JSON and as tables.
+//! The JSON and table forms of an explanation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -71,7 +71,7 @@ fn as_json() {
         json!({
             "name": "n0", "replicas": 3, "previous": 1, "capacity": 9,
             "verdict": "Skewed", "topologyKey": "zone", "domain": "v0", "count": 3, "minimum": 2, "skew": 2, "maxSkew": 1,
-            "reason": "zone=v0 holds 3, the least 2: skew would be 2 of at most 1",
+            "reason": "would exceed maxSkew 1 in zone=v0 (3 pods, global minimum 2, skew would be 2)",
         })
     );
     assert_eq!(
@@ -83,20 +83,20 @@ fn as_json() {
 #[test]
 fn as_tables() {
     let expected = "\
-8 of 10 replicas have a place, 2 have none
+8 of 10 replicas placed, 2 unplaced
 
-PLACE  REPLICAS  BEFORE  CAPACITY  ONE MORE
-n0     3         1       9         zone=v0 holds 3, the least 2: skew would be 2 of at most 1
-n1     2         0       2         full
-n2     3         0       9         zone=v2 holds 3, the least 2: skew would be 2 of at most 1
-n3     0         0       9         taint disk=bad:NoSchedule is not tolerated
+NODE  REPLICAS  PREVIOUS  CAPACITY  NEXT REPLICA
+n0    3         1         9         would exceed maxSkew 1 in zone=v0 (3 pods, global minimum 2, skew would be 2)
+n1    2         0         2         had no free capacity
+n2    3         0         9         would exceed maxSkew 1 in zone=v2 (3 pods, global minimum 2, skew would be 2)
+n3    0         0         9         had untolerated taint disk=bad:NoSchedule
 
-DoNotSchedule by zone: skew 1 of at most 1, measured from 2
-DOMAIN  PODS  OF THESE  PLACES  NOTE
+DoNotSchedule by zone: skew 1, maxSkew 1, global minimum 2
+DOMAIN  PODS  REPLICAS  NODES  NOTE
 v0      3     3         2
-v1      2     2         1       the least
+v1      2     2         1      at the global minimum
 v2      3     3         1
-v9      0     0         0       known, has no nodes yet
+v9      0     0         0      known, has no nodes yet
 ";
     assert_eq!(explained().to_string(), expected);
 }

@@ -1,4 +1,4 @@
-//! What the properties are tried on.
+//! Generators of inputs for the property tests.
 
 use std::sync::Arc;
 
@@ -92,7 +92,7 @@ pub fn instance() -> impl Strategy<Value = Instance> {
     })
 }
 
-/// Clusters in zones, as a fleet has them: a coarse and a fine key, both hard and soft, and rounds that repeat.
+/// Generates a fleet of clusters in zones, with coarse and fine keys, hard and soft constraints, and repeating rounds.
 pub fn fleet() -> impl Strategy<Value = Instance> {
     let size = (1..5u32, 1..6u32);
     let constraint = (
@@ -167,17 +167,17 @@ pub fn fleet() -> impl Strategy<Value = Instance> {
     )
 }
 
-/// One hard constraint over few places, most of them small.
+/// Generates one hard constraint over a few nodes, most of them small.
 pub fn one_hard() -> impl Strategy<Value = Instance> {
     small(true)
 }
 
-/// One soft constraint, likewise.
+/// Generates one soft constraint over a few nodes, most of them small.
 pub fn one_soft() -> impl Strategy<Value = Instance> {
     small(false)
 }
 
-/// A constraint over given domains, with nothing placed and counted.
+/// Builds a constraint over the given domains, without existing pods.
 fn axis(key: &str, domain: Vec<Option<u32>>, max_skew: i64, hard: bool) -> Axis {
     let places = domain.len();
     let most = domain.iter().flatten().max().map_or(0, |most| most + 1);
@@ -202,7 +202,7 @@ fn axis(key: &str, domain: Vec<Option<u32>>, max_skew: i64, hard: bool) -> Axis 
     }
 }
 
-/// One hard constraint over places in these zones.
+/// Builds one hard constraint over nodes in these zones.
 pub fn grid(zones: &[u32], max_skew: i64) -> Instance {
     let domain = zones.iter().copied().map(Some).collect();
     Instance {
@@ -217,7 +217,7 @@ pub fn grid(zones: &[u32], max_skew: i64) -> Instance {
     }
 }
 
-/// Clusters with a cell in each zone. Constraints: by zone (0), by cluster (1), by both at once (2); skew; hard.
+/// Builds clusters with a cell in each zone. A constraint is (key, maxSkew, hard), with key 0 = zone, 1 = cluster, 2 = cell.
 pub fn cross(
     clusters: u32,
     zones: u32,
@@ -255,7 +255,7 @@ pub fn cross(
     }
 }
 
-/// Few places under two or three constraints at once, hard and soft ones mixed, with replicas of the workload counted.
+/// Generates a few nodes under two or three hard or soft constraints that count the workload's replicas.
 pub fn several() -> impl Strategy<Value = Instance> {
     (2..6usize, 2..4usize, 0..8u64).prop_flat_map(|(places, constraints, replicas)| {
         let one = (

@@ -1,4 +1,4 @@
-//! Properties of the spread engine.
+//! Property tests of the topology spread engine.
 
 mod absurd;
 mod down;

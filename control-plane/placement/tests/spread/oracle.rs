@@ -1,4 +1,4 @@
-//! The engine against every solution that there is, where there are few.
+//! Compares the engine with a brute-force enumeration of all placements on small inputs.
 
 use evenkeel_placement::topology_spread::{axis::Axes, filter::Filter};
 use proptest::prelude::*;
@@ -11,7 +11,7 @@ use crate::{
     },
 };
 
-/// Every way to put `replicas` on places that hold at most `limits`.
+/// Returns every distribution of `replicas` over nodes with the capacities in `limits`.
 fn distributions(limits: &[u64], replicas: u64) -> Vec<Vec<u64>> {
     let Some((&limit, rest)) = limits.split_first() else {
         return if replicas == 0 {
@@ -31,13 +31,13 @@ fn distributions(limits: &[u64], replicas: u64) -> Vec<Vec<u64>> {
         .collect()
 }
 
-/// Whether every domain that got something lies within the skew.
+/// Returns whether every domain that received replicas is within `maxSkew`.
 fn is_allowed(axes: &Axes, replicas: &[u64]) -> bool {
     let filter = Filter::beside(axes, replicas);
     (0..replicas.len()).all(|place| replicas[place] == 0 || filter.broken(place).is_none())
 }
 
-/// Domain counts, fullest first: the less the better spread.
+/// Returns the domain counts, fullest first. A lexicographically smaller result is a better spread.
 fn spread(instance: &Instance, replicas: &[u64]) -> Vec<i64> {
     let axis = instance.axes.all().next().unwrap();
     let mut counts = vec![0; axis.values().len()];
@@ -64,7 +64,7 @@ proptest! {
         }
     }
 
-    /// Where one by one ends in a dead end, and all at once does not.
+    /// Covers cases in which greedy placement gets stuck although a valid placement exists.
     #[test]
     fn several_constraints_are_kept_together_if_that_is_possible(instance in several()) {
         let plan = planned(&instance, &vec![0; instance.names.len()], instance.replicas);

@@ -1,4 +1,4 @@
-//! What holds of plans.
+//! Properties of topology spread plans.
 
 use evenkeel_placement::topology_spread::{
     axis::Axes,
@@ -14,7 +14,7 @@ use crate::{
     spread::instances::{Instance, fleet, instance, one_hard, several},
 };
 
-/// A plan of an instance; nothing is excluded.
+/// Plans an instance without exclusions, and verifies the plan's invariants.
 pub fn planned(instance: &Instance, previous: &[u64], replicas: u64) -> Plan {
     let order = by_name(&instance.names);
     let exclusions = vec![None; order.len()];
@@ -45,7 +45,7 @@ fn mixed() -> impl Strategy<Value = Instance> {
     prop_oneof![instance(), fleet(), one_hard(), several()]
 }
 
-/// An instance with replicas that lie anywhere.
+/// Generates an instance with arbitrarily distributed current replicas.
 pub fn running() -> impl Strategy<Value = (Instance, Vec<u64>)> {
     mixed().prop_flat_map(|instance| {
         let places = instance.names.len();
@@ -54,7 +54,7 @@ pub fn running() -> impl Strategy<Value = (Instance, Vec<u64>)> {
     })
 }
 
-/// Places of an instance put in another order.
+/// Reorders the nodes of an instance.
 fn shuffled(instance: &Instance, previous: &[u64], by: &[usize]) -> (Instance, Vec<u64>) {
     let axes = |axes: &[evenkeel_placement::topology_spread::axis::Axis]| {
         let mut axes = axes.to_vec();
@@ -136,7 +136,7 @@ proptest! {
             }
             let next = planned(&instance, &at.replicas, replicas);
             let table = Filter::beside(&instance.axes, &at.replicas);
-            // There is a choice as long as a domain above the minimum holds a replica.
+            // There is a choice as long as a domain above the global minimum has a replica.
             let choice = at.replicas.iter().enumerate().any(|(place, &replicas)| {
                 let domain = instance.axes.hard[0].domains()[place];
                 replicas > 0 && domain.is_some_and(|domain| table.table(0).count(domain) > table.minimum(0))
@@ -195,7 +195,7 @@ proptest! {
         }
     }
 
-    /// The batch takes replicas off as single steps would.
+    /// Removing replicas in one batch must equal removing them one at a time.
     #[test]
     fn many_steps_down_are_one((instance, previous) in running(), less in 1..60u64) {
         let total: u64 = previous.iter().zip(&instance.capacity).map(|(a, b)| a.min(b)).sum();
@@ -216,6 +216,6 @@ fn the_fullest_domain_gives_first() {
     assert_eq!(
         down.replicas,
         [3, 1, 3],
-        "zone 0 holds 5 to 4, then they are equal: each time the greatest name of the fullest"
+        "each replica is removed from the last node by name among the fullest zones"
     );
 }

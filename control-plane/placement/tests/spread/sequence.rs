@@ -1,4 +1,4 @@
-//! A batch is a sequence of single decisions, only faster.
+//! Batch placement must give the same result as a sequence of single decisions.
 
 use evenkeel_placement::topology_spread::{
     axis::Axes,
@@ -14,7 +14,7 @@ use crate::{
     spread::instances::{Instance, fleet, instance, several},
 };
 
-/// Places one replica after the other by the exact engine.
+/// Places replicas one at a time with the Filter and Score phases.
 fn one_by_one(axes: &Axes, names: &[&str], capacity: &[u64], replicas: u64) -> Placed {
     let mut axes = axes.clone();
     let mut room = capacity.to_vec();

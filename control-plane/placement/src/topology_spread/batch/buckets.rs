@@ -1,9 +1,9 @@
-//! Classes sorted by what decides at the moment.
+//! An index of node classes by their current domain counts, so that a decision compares buckets instead of nodes.
 //!
-//! A dimension whose domains hold many classes each (zones) is *coarse*: classes are grouped by their domains, and a
-//! replica changes a count of the group. One whose domains hold few (clusters) is *fine*: within a group, classes lie in
-//! buckets by their counts, and a replica moves the few classes of one domain to another bucket. All classes of a bucket
-//! have the same verdict and, to the last bit, the same score.
+//! A dimension with many classes per domain (zones) is *coarse*: classes are grouped by domain, and placing a replica changes
+//! one count of the group. A dimension with few classes per domain (clusters) is *fine*: within a group, classes are bucketed
+//! by their counts, and placing a replica moves the few classes of one domain to another bucket. All classes in a bucket have
+//! the same filter result and a bit-identical score.
 
 use std::{
     cmp::Reverse,
@@ -16,18 +16,18 @@ use super::{
     distinct::Distinct,
 };
 
-/// The level of a class that reads none.
+/// The level of a class that does not depend on the dimension's counts.
 pub(super) const NO_LEVEL: i64 = i64::MIN;
 
 /// Classes with the same domains in all coarse dimensions.
 #[derive(Debug)]
 pub(super) struct Group {
-    /// A class of it, for its domains.
+    /// Any class of the group, used to look up the group's domains.
     pub example: u32,
-    /// Those that hold a class.
+    /// The group's non-empty buckets.
     pub buckets: Vec<u32>,
     known: HashMap<Box<[i64]>, u32>,
-    /// Scored classes that pass the fine hard dimensions.
+    /// The number of scored classes that pass the fine hard dimensions.
     pub passing: usize,
 }
 
@@ -35,14 +35,14 @@ pub(super) struct Group {
 #[derive(Debug)]
 pub(super) struct Bucket {
     group: u32,
-    /// Whether it is scored, then the levels.
+    /// Whether the classes are scored (0 or 1), followed by their level in each fine dimension.
     pub(super) key: Box<[i64]>,
-    /// The next turn and the number of each class, and some that have left.
+    /// A min-heap of (rank of the next node, class) pairs. Entries of classes that left the bucket are removed lazily.
     pub(super) turns: BinaryHeap<Reverse<u64>>,
     pub classes: usize,
-    /// Places with room.
+    /// The number of nodes with free capacity.
     pub places: usize,
-    /// Whether it passes the fine hard dimensions.
+    /// Whether the bucket passes the fine hard dimensions.
     pub passes: bool,
 }
 
@@ -51,7 +51,7 @@ impl Bucket {
         self.key[0] != 0
     }
 
-    /// The level in a fine dimension, by its number among the fine ones.
+    /// Returns the level in a fine dimension, given its index among the fine dimensions.
     pub fn level(&self, fine: usize) -> i64 {
         self.key[fine + 1]
     }
@@ -60,28 +60,28 @@ impl Bucket {
 /// All groups and buckets.
 #[derive(Debug)]
 pub(super) struct Buckets {
-    /// By dimension: its number among the fine ones; `None` for a coarse one.
+    /// For each dimension, its index among the fine dimensions, or `None` if it is coarse.
     pub fine: Vec<Option<usize>>,
     pub(super) fine_dims: Vec<usize>,
     pub groups: Vec<Group>,
     pub(super) slab: Vec<Bucket>,
     free: Vec<u32>,
-    /// By class: its bucket, [`NOWHERE`] when it has no room.
+    /// The bucket of each class, or [`NO_INDEX`] if the class has no free capacity.
     pub(super) bucket_of: Vec<u32>,
     pub(super) group_of: Vec<u32>,
-    /// By fine dimension: where the classes of each domain begin, and the classes.
+    /// For each fine dimension, the start offset of each domain and the classes sorted by domain.
     pub(super) residents: Vec<(Vec<u32>, Vec<u32>)>,
-    /// The fine ceilings that `passes` was judged by.
+    /// The ceilings of the fine dimensions that [`Bucket::passes`] was computed from.
     pub(super) ceilings: Vec<Option<i64>>,
     pub distinct: Distinct,
     pub(super) scratch: Vec<i64>,
     pub(super) moving: Vec<u32>,
-    /// How much was looked at and moved, in classes and buckets.
+    /// The number of classes and buckets visited or moved, for the work limit.
     pub work: u64,
 }
 
 impl Buckets {
-    /// `by_distinct` are the dimensions whose distinct domains among the passing places weigh.
+    /// Builds the index. `by_distinct` lists the dimensions whose weight depends on the number of feasible domains.
     pub fn new(dims: &[Dimension], classes: &Classes, by_distinct: &[usize]) -> Self {
         let count = u32::try_from(classes.len()).unwrap_or(NOWHERE);
         let mut buckets = Self {
@@ -102,7 +102,7 @@ impl Buckets {
         for (dim, dimension) in dims.iter().enumerate() {
             let (starts, list) = residents(dimension.domains(), classes, dim);
             let most = starts.windows(2).map(|at| at[1] - at[0]).max().unwrap_or(0);
-            // A coarse dimension costs a look at each domain per replica, a fine one a move of each class of a domain.
+            // Per replica, a coarse dimension costs one visit per domain, and a fine one costs one move per class of a domain.
             if most as usize > dimension.domains() {
                 buckets.fine.push(None);
             } else {
@@ -157,7 +157,7 @@ impl Buckets {
         &self.slab[bucket as usize]
     }
 
-    /// The least turn of a bucket, and whose it is.
+    /// Returns the lowest node rank in a bucket, and the class of that node.
     pub fn first(&mut self, bucket: u32, classes: &Classes) -> Option<(u32, u32)> {
         let of = &self.bucket_of;
         let turns = &mut self.slab[bucket as usize].turns;
@@ -198,7 +198,7 @@ impl Buckets {
         }
     }
 
-    /// Puts a class where it belongs, if it has room.
+    /// Inserts a class into the bucket for its levels, if it has free capacity.
     pub(super) fn enter(&mut self, class: u32, dims: &[Dimension], classes: &Classes) {
         let Some(turn) = classes.next(class) else {
             return;
@@ -245,7 +245,7 @@ impl Buckets {
         bucket
     }
 
-    /// Takes a class out of its bucket; `places` are those that it had room in when it was put there.
+    /// Removes a class from its bucket. `nodes` is its number of nodes with free capacity when it was inserted.
     pub(super) fn leave(&mut self, class: u32, places: usize) {
         let bucket = std::mem::replace(&mut self.bucket_of[class as usize], NOWHERE);
         let entry = &mut self.slab[bucket as usize];
@@ -266,7 +266,7 @@ impl Buckets {
     }
 }
 
-/// Where the classes of each domain begin in the list, and the list.
+/// Returns the start offset of each domain, and the classes sorted by domain.
 fn residents(domains: usize, classes: &Classes, dim: usize) -> (Vec<u32>, Vec<u32>) {
     let count = u32::try_from(classes.len()).unwrap_or(NOWHERE);
     let domain = |class: u32| {
@@ -299,7 +299,10 @@ fn join(turn: u32, class: u32) -> u64 {
     u64::from(turn) << 32 | u64::from(class)
 }
 
-#[expect(clippy::cast_possible_truncation, reason = "the two halves of it")]
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "extracts the two 32-bit halves"
+)]
 pub(super) fn split(entry: u64) -> (u32, u32) {
     ((entry >> 32) as u32, entry as u32)
 }

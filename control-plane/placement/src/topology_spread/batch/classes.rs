@@ -1,4 +1,4 @@
-//! Places that no constraint tells apart, as long as they have room.
+//! Equivalence classes of nodes with free capacity that no constraint distinguishes.
 
 use std::collections::HashMap;
 
@@ -7,28 +7,28 @@ use super::{
     layout::Laid,
 };
 
-/// The classes of a batch, as flat tables. A class is an index; `members` and their order are what breaks ties.
+/// The classes of a batch, as flat tables indexed by class. A node is stored as its *rank* in the tie-break order.
 #[derive(Debug, Default)]
 pub(super) struct Classes {
     dims: usize,
-    /// By class and dimension.
+    /// The position of each class in each dimension.
     positions: Vec<Position>,
-    /// By class.
+    /// Whether the nodes of each class are scored.
     pub scored: Vec<bool>,
-    /// Turns, class by class, each in ascending order.
+    /// The node ranks of all classes, class by class, each class in ascending order.
     members: Vec<u32>,
-    /// By class: its next member, and where its members end.
+    /// For each class, the offset of its next member in `members`. `end` is the offset after its last member.
     next: Vec<u32>,
     end: Vec<u32>,
 }
 
-/// A place's class goes by these, dimension by dimension.
+/// Encodes a position. Nodes are in the same class if their keys are equal in every dimension.
 fn key(position: Position) -> u64 {
     u64::from(position.domain) << 2 | u64::from(position.reads) << 1 | u64::from(position.adds)
 }
 
 impl Classes {
-    /// Sorts the places with room (in turn: `order`) into classes.
+    /// Partitions the nodes with free capacity into classes. `order` is the tie-break order.
     pub fn new(laid: &Laid, order: &[u32], room: &[u64]) -> Self {
         let dims = laid.dims.len();
         let turns: Vec<u32> = (0..order.len())
@@ -43,7 +43,7 @@ impl Classes {
             .iter()
             .take_while(|dim| dim.ceiling().is_some())
             .count();
-        // Soft dimensions are nothing to a place that is not scored.
+        // Soft dimensions do not apply to a node that is not scored.
         let position = |dim: usize, place: usize| {
             if dim >= hard && !laid.scored[place] {
                 Position {
@@ -101,35 +101,35 @@ impl Classes {
         self.next.len()
     }
 
-    /// What the class is to a dimension.
+    /// Returns the position of a class in one dimension.
     pub fn position(&self, class: u32, dim: usize) -> Position {
         self.positions[class as usize * self.dims + dim]
     }
 
-    /// What it is to all of them.
+    /// Returns the positions of a class in all dimensions.
     pub fn positions(&self, class: u32) -> &[Position] {
         &self.positions[class as usize * self.dims..][..self.dims]
     }
 
-    /// The turn of its next member.
+    /// Returns the rank of the first node of a class that has free capacity.
     pub fn next(&self, class: u32) -> Option<u32> {
         let class = class as usize;
         (self.next[class] < self.end[class]).then(|| self.members[self.next[class] as usize])
     }
 
-    /// How many members have room.
+    /// Returns how many nodes of a class have free capacity.
     pub fn left(&self, class: u32) -> usize {
         let class = class as usize;
         (self.end[class] - self.next[class]) as usize
     }
 
-    /// Its next member has no room any more.
+    /// Moves on to the next node of a class, because the current one is full.
     pub fn advance(&mut self, class: u32) {
         self.next[class as usize] += 1;
     }
 }
 
-/// Splits classes by one more property, of which there are about `kinds`. Classes stay numbered by first sight.
+/// Splits the classes by one more property with about `kinds` values. Classes stay numbered in order of first occurrence.
 fn refine(class_of: &mut [u32], count: usize, kinds: u64, kind: impl Fn(usize) -> u64) -> usize {
     let mut classes = 0;
     let mut fresh = || {
@@ -141,13 +141,13 @@ fn refine(class_of: &mut [u32], count: usize, kinds: u64, kind: impl Fn(usize) -
         .and_then(|kinds| count.checked_mul(kinds))
         .filter(|&size| size <= 16 * class_of.len() + 1024);
     if let Some(size) = table {
-        // The last entries are for what is in no domain.
+        // The last `count` entries are for nodes that are in no domain.
         let mut known = vec![NOWHERE; size + count];
         for (at, of) in class_of.iter_mut().enumerate() {
             let class = *of as usize;
             let kind = kind(at);
             let entry = if kind < kinds {
-                // Fits: it is less than `kinds`, which is a usize.
+                // The conversions cannot fail: `kind` is less than `kinds`, which fits in a usize.
                 class * usize::try_from(kinds).unwrap_or(0) + usize::try_from(kind).unwrap_or(0)
             } else {
                 size + class

@@ -1,51 +1,51 @@
-//! The counts that a batch keeps for each constraint.
+//! A *dimension* is the mutable state of one constraint during a batch: its pod count per domain.
 
 use std::collections::BTreeMap;
 
 use super::{Direction, recurrence::Recurrence};
 
-/// A class is in no domain of a dimension.
+/// The sentinel for a missing domain, bucket or class.
 pub(super) const NOWHERE: u32 = u32::MAX;
 
-/// What a dimension decides.
+/// Whether a dimension filters or scores nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
-    /// Whether a place passes.
+    /// The dimension filters nodes.
     Hard { max_skew: i64, own: i64 },
-    /// How well it scores. `per_node`: every place is a domain of its own, and the weight goes by their number.
+    /// The dimension scores nodes. With `per_node`, every node is its own domain, and the weight depends on the node count.
     Soft { max_skew: i64, per_node: bool },
 }
 
-/// What a place is to a dimension.
+/// The relation of a node to one dimension.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Position {
-    /// Its domain. Places without the key have one as well; it is that of the empty value, if there is such a value.
+    /// The node's domain. Nodes without the topology key share the domain of the empty value, or an extra domain.
     pub domain: u32,
-    /// Whether the count of the domain matters to the place.
+    /// Whether the node's result depends on the domain's count.
     pub reads: bool,
-    /// Whether a replica on the place is counted.
+    /// Whether a replica on the node increases the domain's count.
     pub adds: bool,
 }
 
-/// One constraint in the course of a batch.
+/// The state of one constraint during a batch.
 ///
-/// A domain is *live* as long as a place with room reads its count. Counts of live domains are relative to `base`, so
-/// that all of them can be moved at once; a domain that is live no more keeps its count for good.
+/// A domain is *live* while a node with free capacity reads its count. A live domain stores its *level*, the count relative
+/// to `base`, so that all can be shifted at once. The count of a domain that is not live is *settled*: it never changes.
 #[derive(Debug)]
 pub(super) struct Dimension {
     pub role: Role,
-    /// By domain.
+    /// The level or settled count of each domain.
     pub(super) counts: Vec<i64>,
     base: i64,
-    /// By domain: whether it is in the table that the minimum is taken of.
+    /// Whether each domain is eligible, that is, included in the global minimum.
     pub(super) in_table: Vec<bool>,
-    /// Whether the table has as many domains as are asked for. If not, the minimum is 0.
+    /// Whether there are at least `minDomains` eligible domains. If not, the global minimum is 0.
     pub(super) enough: bool,
-    /// How many live domains of the table have each count.
+    /// The number of live eligible domains at each level.
     live: BTreeMap<i64, u32>,
-    /// The least count of the other domains of the table.
+    /// The lowest count among the settled eligible domains.
     settled: Option<i64>,
-    /// By domain: classes that read it.
+    /// The number of classes that read each domain.
     readers: Vec<u32>,
     pub recurrence: Recurrence,
 }
@@ -65,7 +65,7 @@ impl Dimension {
         }
     }
 
-    /// Takes up the classes that read it, each with its domain. To be called once.
+    /// Initializes the live domains from the domain of every class that reads this dimension. Call it once.
     pub fn start(&mut self, readers: impl Iterator<Item = u32>) {
         for domain in readers {
             self.readers[domain as usize] += 1;
@@ -91,32 +91,32 @@ impl Dimension {
         self.counts.len()
     }
 
-    /// The count of a live domain, relative to the base.
+    /// Returns the count of a live domain, relative to the base.
     pub fn level(&self, domain: u32) -> i64 {
         self.counts[domain as usize]
     }
 
-    /// What is to be added to a level for the true count.
+    /// Returns the offset that converts a level to an absolute count.
     pub fn base(&self) -> i64 {
         self.base
     }
 
-    /// The least true count among live domains of the table.
+    /// Returns the lowest absolute count among the live eligible domains.
     pub fn live_minimum(&self) -> Option<i64> {
         self.live.keys().next().map(|least| least + self.base)
     }
 
-    /// The least true count among the domains that change no more.
+    /// Returns the lowest count among the settled eligible domains.
     pub fn settled_minimum(&self) -> Option<i64> {
         self.settled
     }
 
-    /// Whether the minimum is that of the table.
+    /// Returns whether `minDomains` is met, so that the global minimum follows the counts.
     pub fn has_minimum(&self) -> bool {
         self.enough
     }
 
-    /// The count that skew is measured from.
+    /// Returns the global minimum, from which skew is measured.
     pub fn minimum(&self) -> i64 {
         if !self.enough {
             return 0;
@@ -127,7 +127,7 @@ impl Dimension {
         }
     }
 
-    /// Whether this domain alone holds the minimum, so that one more in it raises it.
+    /// Returns whether only this domain is at the global minimum, so that one more pod in it raises the minimum.
     pub fn is_least_alone(&self, domain: u32) -> bool {
         let level = self.counts[domain as usize];
         self.enough
@@ -139,12 +139,12 @@ impl Dimension {
                 .is_none_or(|settled| settled > level + self.base)
     }
 
-    /// Whether the domain counts for the minimum.
+    /// Returns whether the domain is included in the global minimum.
     pub fn is_in_table(&self, domain: u32) -> bool {
         self.in_table[domain as usize]
     }
 
-    /// The largest level that a place of a hard dimension may have and pass; `None` of a soft one.
+    /// Returns the *ceiling*: the highest level at which a node passes a hard dimension. Returns `None` for a soft one.
     pub fn ceiling(&self) -> Option<i64> {
         let Role::Hard { max_skew, own } = self.role else {
             return None;
@@ -152,7 +152,7 @@ impl Dimension {
         Some(max_skew + self.minimum() - own - self.base)
     }
 
-    /// Counts replicas in a domain, or takes them off.
+    /// Adds replicas to a domain's count, or subtracts them.
     pub fn count(&mut self, domain: u32, replicas: i64, direction: Direction) {
         let change = match direction {
             Direction::Add => replicas,
@@ -180,7 +180,7 @@ impl Dimension {
         }
     }
 
-    /// A class that read the domain has no room any more.
+    /// Records that a class that read the domain is full.
     pub fn lose_reader(&mut self, domain: u32) {
         let at = domain as usize;
         self.readers[at] -= 1;
@@ -197,12 +197,12 @@ impl Dimension {
         }
     }
 
-    /// Moves the counts of all live domains.
+    /// Shifts the counts of all live domains by the same amount.
     pub fn shift(&mut self, change: i64) {
         self.base += change;
     }
 
-    /// The live domains with their levels.
+    /// Returns the live domains with their levels.
     pub fn live_domains(&self) -> impl Iterator<Item = (u32, i64)> {
         (0..self.counts.len())
             .filter(|&domain| self.readers[domain] > 0)

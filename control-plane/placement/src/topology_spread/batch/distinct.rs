@@ -1,12 +1,12 @@
-//! How many domains of a fine dimension there are among the places that pass.
+//! Counts the distinct domains of a fine dimension among the feasible nodes, which determines a soft constraint's weight.
 
 use super::dimension::NOWHERE;
 
-/// With more groups than this, domains are counted anew each time.
+/// The most groups that fit in a bit set. With more, domains are recounted for every decision.
 const MOST_GROUPS: usize = 128;
 
-/// For each domain the set of groups in which it passes the fine dimensions, and how many domains have each set: which
-/// groups pass changes with every replica, which sets there are hardly ever.
+/// For each domain, the set of groups in which it passes the fine dimensions, and the number of domains with each set. The
+/// groups that pass change with every replica, but the sets rarely do.
 #[derive(Debug, Default)]
 pub(super) struct Distinct {
     tracked: Vec<Tracked>,
@@ -28,7 +28,7 @@ enum Set {
 }
 
 impl Distinct {
-    /// `tracked`: dimension, its number among the fine ones, its domains.
+    /// Creates the counter. Each entry of `tracked` is a dimension, its index among the fine ones, and its number of domains.
     pub fn new(tracked: Vec<(usize, usize, usize)>, groups: usize) -> Self {
         let many_groups = groups > MOST_GROUPS;
         let none = if many_groups {
@@ -55,7 +55,7 @@ impl Distinct {
         !self.tracked.is_empty()
     }
 
-    /// The dimensions, each with its number among the fine ones.
+    /// Returns the tracked dimensions, each with its index among the fine ones.
     pub fn dims(&self) -> Vec<(usize, usize)> {
         self.tracked
             .iter()
@@ -63,7 +63,7 @@ impl Distinct {
             .collect()
     }
 
-    /// A domain passes in these groups from now on.
+    /// Sets the groups in which a domain passes.
     pub fn set(&mut self, dim: usize, domain: u32, groups: impl Iterator<Item = u32>) {
         let many = self.many_groups;
         let Some(tracked) = self.tracked.iter_mut().find(|each| each.dim == dim) else {
@@ -99,7 +99,7 @@ impl Distinct {
         }
     }
 
-    /// How many domains of a dimension pass when these groups do, and how much was looked at.
+    /// Returns how many domains of a dimension are feasible if the `passing` groups pass, and the work spent on counting.
     pub fn count(&self, dim: usize, passing: &[bool]) -> (usize, u64) {
         let Some(tracked) = self.tracked.iter().find(|each| each.dim == dim) else {
             return (0, 0);

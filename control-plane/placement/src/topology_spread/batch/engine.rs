@@ -1,4 +1,4 @@
-//! The course of a batch.
+//! The main loop of a batch.
 
 use super::{
     Direction, Placed, Request, TooMuch,
@@ -10,22 +10,22 @@ use super::{
     rounds::Rounds,
 };
 
-/// How many classes and buckets are looked at and moved before a batch gives up.
+/// The work limit of a batch, in classes and buckets visited or moved.
 const MOST_WORK: u64 = 1 << 30;
 
-/// More than any workload has; counts of them, over any number of places, are sure to fit.
+/// The largest replica count accepted. It exceeds any real workload and keeps sums over all nodes from overflowing.
 const MOST_REPLICAS: u64 = 1 << 36;
 
 pub(super) struct Batch {
     pub dims: Vec<Dimension>,
     pub classes: Classes,
     pub buckets: Buckets,
-    /// Room left, by place: how many replicas may still be put there, or taken off.
+    /// The number of replicas that can still be added to, or removed from, each node.
     pub room: Vec<u64>,
     by_distinct: Vec<usize>,
 }
 
-/// Deals with `request.replicas` replicas.
+/// Adds or removes `request.replicas` replicas.
 pub(super) fn run(
     request: Request<'_>,
     kept: &[u64],
@@ -134,7 +134,7 @@ impl Batch {
         }
     }
 
-    /// Counts replicas on a place, the next one of a class. Whether that used up its room.
+    /// Applies replicas to `node`, the next node of `class`. Returns whether that used up the node's capacity.
     fn take(&mut self, class: u32, place: usize, replicas: u64, direction: Direction) -> bool {
         let count = i64::try_from(replicas).unwrap_or(i64::MAX);
         for (dimension, position) in self.dims.iter_mut().zip(self.classes.positions(class)) {
@@ -159,7 +159,7 @@ impl Batch {
         filled
     }
 
-    /// Sorts the classes into buckets anew, after counts were changed at large.
+    /// Rebuilds the buckets after many counts were changed at once.
     pub fn rebuild(&mut self) {
         let work = self.buckets.work + self.classes.len() as u64;
         self.buckets = Buckets::new(&self.dims, &self.classes, &self.by_distinct);

@@ -1,4 +1,4 @@
-//! The constraints of a batch laid out for counting.
+//! Builds the initial dimensions and node positions of a batch from its axes.
 
 use super::{
     Direction,
@@ -6,18 +6,18 @@ use super::{
 };
 use crate::topology_spread::axis::{Axes, Axis, DomainId};
 
-/// The dimensions of a batch, hard ones first, in the order of the constraints; and what every place is to each.
+/// The dimensions of a batch (hard ones first, in declaration order) and every node's position in each.
 pub(super) struct Laid {
     pub dims: Vec<Dimension>,
-    /// By dimension, then place.
+    /// The positions, indexed by dimension and then by node.
     pub positions: Vec<Vec<Position>>,
-    /// By place: replicas may be put there, as it lacks no hard key, or taken off.
+    /// Whether each node can be chosen. When adding, it needs all hard topology keys; when removing, every node can.
     pub candidate: Vec<bool>,
-    /// By place: it is scored. Places that are not come last.
+    /// Whether each node is scored. Nodes that are not scored are chosen last.
     pub scored: Vec<bool>,
 }
 
-/// Lays out the axes with `kept` replicas of the workload itself counted in.
+/// Builds the layout, counting the `kept` replicas of the workload itself on each node.
 pub(super) fn lay(axes: &Axes, places: usize, kept: &[u64], direction: Direction) -> Laid {
     let all_keys = |axes: &[Axis]| -> Vec<bool> {
         let mut all = vec![true; places];
@@ -71,7 +71,7 @@ pub(super) fn lay(axes: &Axes, places: usize, kept: &[u64], direction: Direction
         };
         let mut positions = Vec::with_capacity(places);
         for (place, &domain) in axis.domains().iter().enumerate() {
-            // Nodes are scored by what they hold themselves, whatever the policies say.
+            // Hostname scoring counts a node's own pods, regardless of the node inclusion policies.
             let takes_part = counted[place]
                 && if per_node {
                     domain.is_some()
@@ -108,7 +108,7 @@ pub(super) fn lay(axes: &Axes, places: usize, kept: &[u64], direction: Direction
     laid
 }
 
-/// The domain of places without the key: they are counted with the empty value.
+/// Returns the domain for nodes without the topology key, which are counted together with the empty value.
 fn missing(axis: &Axis) -> DomainId {
     let empty = axis.values().iter().position(String::is_empty);
     DomainId::try_from(empty.unwrap_or(axis.values().len())).unwrap_or(NOWHERE)

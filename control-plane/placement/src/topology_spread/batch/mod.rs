@@ -1,15 +1,15 @@
-//! Many replicas of one pod in one call, with the result of as many single decisions in sequence.
+//! Batch placement: places many replicas of one pod in one call, with the same result as scheduling them one by one.
 //!
-//! A single decision takes, of the places that pass the filter, the one with the best score, and of those that tie the
-//! one with the least name; the replica is counted from then on. Doing that N times over M places costs N × M. Here:
+//! A single decision picks the feasible node with the best score, breaks ties by the lowest name, and then counts the new
+//! replica. For N replicas and M nodes that costs N × M. This module is faster for three reasons:
 //!
-//! - Places that the constraints cannot tell apart are one class, and classes are kept so that a decision looks at few
-//!   of them.
-//! - Decisions for the same place in a row are made at once.
-//! - When all counts are, but for a common shift, what they were some decisions ago, and nothing but differences of
-//!   counts decided since, the same decisions follow again: as many rounds of them as fit are made at once.
+//! - Nodes that the constraints cannot distinguish form one class, and classes are indexed so that a decision visits only a
+//!   few of them.
+//! - Consecutive decisions for the same node are made at once.
+//! - If all counts equal those of an earlier point except for a common shift, and only differences of counts decided since
+//!   then, the same decisions repeat. As many of these rounds as fit are applied at once.
 //!
-//! Taking replicas off is the same the other way round; see [`remove`].
+//! Removing replicas works the same way in reverse; see [`remove`].
 
 mod buckets;
 mod classes;
@@ -26,77 +26,77 @@ mod weights;
 
 use super::axis::Axes;
 
-/// What a batch places, and where it may.
+/// The input of a batch.
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
-    /// The constraints over the places, with what is placed already.
+    /// The constraints resolved against the nodes, including the pods that are already placed.
     pub axes: &'a Axes,
-    /// The places in the order of their names, which breaks ties: see [`super::nodes::by_name`].
+    /// The node indices sorted by name, which breaks ties; see [`super::nodes::by_name`].
     pub order: &'a [u32],
-    /// How many more replicas each place takes: 0 where the pod may not go at all, `u64::MAX` for no limit.
+    /// How many more replicas fit on each node: 0 if the pod cannot run there, `u64::MAX` for no limit.
     pub capacity: &'a [u64],
-    /// How many replicas to place.
+    /// The number of replicas to place.
     pub replicas: u64,
 }
 
-/// Where the replicas went.
+/// The result of a batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placed {
-    /// Replicas of this batch on each place.
+    /// The replicas of this batch on each node.
     pub replicas: Vec<u64>,
-    /// Replicas for which there was no place.
+    /// The number of replicas that fit on no node.
     pub unplaced: u64,
 }
 
-/// The decisions follow no pattern, and there are too many to make one by one.
+/// The error for a batch that has too many decisions to make one by one, and no repeating pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "gave up after {done} of {replicas} replicas: too many constraints, places and replicas at once"
+    "reached the work limit after {done} of {replicas} replicas: use fewer constraints, nodes or replicas"
 )]
 pub struct TooMuch {
-    /// Replicas that had been dealt with.
+    /// The number of replicas processed before the limit was reached.
     pub done: u64,
-    /// Replicas that there were to deal with.
+    /// The number of replicas requested.
     pub replicas: u64,
 }
 
-/// Whether replicas are put on places or taken off.
+/// Whether a batch adds or removes replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Direction {
     Add,
     Remove,
 }
 
-/// Places replicas, each on the place that a single decision would have taken.
+/// Places replicas, each on the node that a single decision would pick.
 ///
 /// # Errors
-/// [`TooMuch`] when the work exceeds a fixed bound, some ten seconds of it: no fleet comes near.
+/// Returns [`WorkLimitExceeded`] after a fixed amount of work (about ten seconds), far more than a real fleet needs.
 pub fn place(request: Request<'_>) -> Result<Placed, TooMuch> {
     place_beside(request, &vec![0; request.order.len()])
 }
 
-/// The same with replicas of the workload itself, by place, that the axes do not count yet.
+/// Like [`place`], but also counts `kept`: the workload's own replicas on each node, which the axes do not include.
 ///
 /// # Errors
-/// As [`place`].
+/// Fails like [`place`].
 pub fn place_beside(request: Request<'_>, kept: &[u64]) -> Result<Placed, TooMuch> {
     engine::run(request, kept, Direction::Add)
 }
 
-/// Takes replicas off, one after the other. `kept` are those of the workload, which the axes do not count; at most
-/// `request.capacity` are taken off a place. Of the places that hold any, each time the one is taken that comes first
-/// by these rules:
+/// Removes replicas one by one. `kept` holds the workload's replicas on each node, which the axes do not include. At most
+/// `request.capacity` replicas are removed from a node. Each replica is removed from the node that ranks first by these
+/// rules:
 ///
-/// 1. taking one off increases the skew of the fewest hard constraints, then of the fewest soft ones (it does where the
-///    domain has the fewest pods, and `minDomains` is met);
-/// 2. its domain is the fullest by the first hard constraint, then by the next one, then by the soft ones in their
-///    order; a constraint that does not count the replicas has no say;
-/// 3. its name is the greatest.
+/// 1. the removal increases the skew of the fewest hard constraints, then of the fewest soft ones (it increases skew if the
+///    domain has the fewest pods and `minDomains` is met);
+/// 2. the node's domain is the fullest under the first hard constraint, then under the next, then under the soft ones in
+///    order; a constraint that does not count the replicas is ignored;
+/// 3. the node's name sorts last.
 ///
-/// So with one constraint skew never grows as long as there is a choice.
+/// With a single constraint, skew therefore never grows as long as there is a choice.
 ///
 /// # Errors
-/// As [`place`].
+/// Fails like [`place`].
 pub fn remove(request: Request<'_>, kept: &[u64]) -> Result<Placed, TooMuch> {
     engine::run(request, kept, Direction::Remove)
 }

@@ -1,4 +1,4 @@
-//! Keeping the buckets up to date as replicas are counted.
+//! Incremental updates of the buckets after replicas are added or removed.
 
 use std::cmp::Reverse;
 
@@ -9,8 +9,8 @@ use super::{
 };
 
 impl Buckets {
-    /// Moves what has changed its levels, now that replicas of `class` were counted. `filled`: its first member has
-    /// no room any more.
+    /// Moves the classes whose levels changed when replicas of `class` were counted. `filled` means that the first node of
+    /// that class is now full.
     pub fn update(&mut self, class: u32, filled: bool, dims: &[Dimension], classes: &mut Classes) {
         let mut moving = std::mem::take(&mut self.moving);
         moving.clear();
@@ -51,7 +51,7 @@ impl Buckets {
         self.follow_ceilings(dims, classes);
     }
 
-    /// Judges the buckets anew when a ceiling of a fine dimension has changed.
+    /// Re-evaluates which buckets pass if the ceiling of a fine dimension has changed.
     fn follow_ceilings(&mut self, dims: &[Dimension], classes: &Classes) {
         let same = self
             .fine_dims
@@ -91,7 +91,7 @@ impl Buckets {
         self.recount_domains(&changed, classes);
     }
 
-    /// Brings the domains of these classes up to date.
+    /// Updates the distinct-domain counts for the domains of these classes.
     fn recount_domains(&mut self, changed: &[u32], classes: &Classes) {
         if !self.distinct.is_needed() {
             return;
@@ -101,7 +101,7 @@ impl Buckets {
             let mut last = NOWHERE;
             for &class in changed {
                 let domain = classes.position(class, dim).domain;
-                // Classes of one domain often come in a row.
+                // Classes of one domain are often adjacent, so skip repeats.
                 if domain == NOWHERE || domain == last {
                     continue;
                 }
@@ -122,7 +122,7 @@ impl Buckets {
         self.recount_domains(&all, classes);
     }
 
-    /// Whether a class has room, is scored, and passes the fine hard dimensions.
+    /// Returns whether a class has free capacity, is scored, and passes the fine hard dimensions.
     fn counts(&self, class: u32, classes: &Classes) -> bool {
         let bucket = self.bucket_of[class as usize];
         bucket != NOWHERE && self.slab[bucket as usize].passes && classes.scored[class as usize]

@@ -1,4 +1,4 @@
-//! Which class is next.
+//! Chooses the class that receives or loses the next replica.
 
 use std::cmp::Ordering;
 
@@ -10,17 +10,17 @@ use super::{
 };
 use crate::topology_spread::score::{rounded, term};
 
-/// The state of a batch, as far as choosing goes.
+/// The scratch state for choosing classes, reused between decisions.
 pub(super) struct Chooser {
     pub direction: Direction,
     hard: Vec<usize>,
     pub(super) soft: Vec<usize>,
-    /// By dimension, for the places that pass at the moment; hard ones have none.
+    /// The weight of each soft dimension for the currently feasible nodes. Entries of hard dimensions are unused.
     pub(super) weights: Vec<f64>,
     pub(super) group_passes: Vec<bool>,
-    /// The buckets that may be chosen.
+    /// The buckets that can be chosen.
     pub(super) open: Vec<Candidate>,
-    /// The levels of the candidates, one stretch after the other: soft dimensions only when adding, else all.
+    /// The concatenated levels of all candidates: only of soft dimensions when adding, and of all when removing.
     levels: Vec<i64>,
     pub(super) seen: Vec<Vec<u64>>,
     pub(super) stamp: u64,
@@ -31,18 +31,18 @@ pub(super) struct Candidate {
     pub bucket: u32,
     pub turn: u32,
     pub class: u32,
-    /// Adding: the rounded score. Removing: how many hard and soft constraints it makes worse.
+    /// Lower is better. When adding, the rounded raw score; when removing, the hard and soft constraints whose skew grows.
     pub worse: (i64, i64),
     pub sum: f64,
     levels: usize,
 }
 
-/// The class that is next, and for how many replicas in a row at least.
+/// The chosen class, and a lower bound on how many consecutive replicas it is chosen for.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Choice {
     pub class: u32,
     pub replicas: u64,
-    /// Whether the choice would be the same with all soft counts shifted.
+    /// Whether the choice would be the same if all soft counts were shifted equally.
     pub by_differences: bool,
 }
 
@@ -81,7 +81,7 @@ impl Chooser {
         })
     }
 
-    /// Lists what may be chosen, with what decides.
+    /// Collects the candidate buckets with their costs.
     fn list(&mut self, dims: &[Dimension], classes: &Classes, buckets: &mut Buckets) {
         let adding = self.direction == Direction::Add;
         self.group_passes.clear();
@@ -210,7 +210,7 @@ impl Chooser {
         &self.levels[from..until]
     }
 
-    /// Whether `a` comes before `b`, if the levels of `a` were these.
+    /// Compares candidates `a` and `b`, using `levels` as the levels of `a`.
     pub(super) fn order(&self, a: usize, levels: &[i64], b: usize) -> Ordering {
         let (first, second) = (&self.open[a], &self.open[b]);
         let by_level = || match self.direction {

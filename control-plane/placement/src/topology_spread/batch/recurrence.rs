@@ -1,13 +1,13 @@
-//! When the counts of a dimension are, but for a common shift, what they were at a checkpoint.
+//! Detects when the counts of a dimension equal those at a checkpoint, except for a common shift.
 
-/// How far each live domain of a dimension has come since a checkpoint. Every operation but [`Self::moves`] is O(1).
+/// The change of each live domain's count since a checkpoint. Every update and query is O(1).
 #[derive(Debug, Default)]
 pub(super) struct Recurrence {
-    /// By domain: the checkpoint that `moves` counts from. An older one stands for no moves.
+    /// For each domain, the checkpoint that its entry in `moves` belongs to. An older checkpoint means no change.
     since: Vec<u32>,
     moves: Vec<i64>,
     checkpoint: u32,
-    /// The most that a domain has moved, and how many domains have moved so far.
+    /// The largest change of any domain. `domains_at_max` is the number of domains with that change.
     most: i64,
     at_most: usize,
     live: usize,
@@ -22,12 +22,12 @@ impl Recurrence {
         }
     }
 
-    /// One more domain is live.
+    /// Adds a live domain.
     pub fn join(&mut self) {
         self.live += 1;
     }
 
-    /// One domain is live no more. A restart has to follow.
+    /// Removes a live domain. The caller must call [`Self::restart`] afterwards.
     pub fn part(&mut self) {
         self.live -= 1;
     }
@@ -39,7 +39,7 @@ impl Recurrence {
         self.at_most = self.live;
     }
 
-    /// A live domain got, or lost, so many replicas.
+    /// Records that a live domain gained or lost `replicas` replicas.
     pub fn moved(&mut self, domain: u32, replicas: i64) {
         let at = domain as usize;
         if self.since[at] != self.checkpoint {
@@ -57,12 +57,12 @@ impl Recurrence {
         }
     }
 
-    /// How far all live domains have moved, if all have moved as far.
+    /// Returns the change of the live domains if it is the same for all.
     pub fn common(&self) -> Option<i64> {
         (self.at_most == self.live).then_some(self.most)
     }
 
-    /// How far one domain has moved.
+    /// Returns the change of one domain.
     pub fn of(&self, domain: u32) -> i64 {
         let at = domain as usize;
         if self.since[at] == self.checkpoint {

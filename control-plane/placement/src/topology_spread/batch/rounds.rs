@@ -1,35 +1,35 @@
-//! Rounds of decisions that repeat.
+//! Detects a repeating sequence of decisions (a *round*) and applies many repetitions at once.
 //!
-//! The decisions since a checkpoint follow once more, if
+//! The decisions since a checkpoint repeat if:
 //!
-//! 1. no place was or will be filled on the way;
-//! 2. each was made by differences of counts (scores are rounded, so that is not certain);
-//! 3. the live domains of a soft dimension have all moved by the same number;
-//! 4. so have those of a hard dimension, and its ceiling with them; or at least every domain was judged the same all
-//!    along, and will be: see [`Rounds::uniform`] and [`Rounds::judged_alike`]. When replicas are taken off, the live
-//!    domains have all moved by the same number, and hold the minimum throughout, or stay above it.
+//! 1. no node became full during them, or would during the repetition;
+//! 2. each depended only on differences of counts (which is not guaranteed, because scores are rounded);
+//! 3. the live domains of each soft dimension all changed by the same amount;
+//! 4. so did those of each hard dimension, along with its ceiling, or at least every domain's filter result stays the same:
+//!    see [`Rounds::uniform_limit`] and [`Rounds::non_uniform_limit`]. When removing replicas, the live domains must all
+//!    change by the same amount, and either hold the global minimum throughout or stay above it.
 
 use super::{Direction, dimension::Dimension, engine::Batch};
 
-/// Longer rounds are not remembered.
+/// The largest number of decisions in a round.
 const LONGEST: usize = 1 << 22;
 
-/// Domains that may be looked at for each decision.
+/// The budget of domain visits that each decision earns for [`Rounds::non_uniform_limit`].
 const CREDIT: u64 = 4;
 
 pub(super) struct Rounds {
-    /// Places and numbers of replicas since the checkpoint.
+    /// The decisions since the checkpoint, as node and replica count.
     taken: Vec<(usize, u64)>,
     replicas: u64,
-    /// After so many decisions without a recurrence a new checkpoint is set.
+    /// The number of decisions without a recurrence after which a new checkpoint is set.
     patience: usize,
     first_patience: usize,
-    /// Domains that may be looked at to see whether they were judged alike.
+    /// The remaining budget of domain visits.
     credit: u64,
-    /// By dimension: ceiling and live minimum at the checkpoint.
+    /// The ceiling of each dimension at the checkpoint. `minima` holds its live minimum.
     ceilings: Vec<Option<i64>>,
     minima: Vec<Option<i64>>,
-    /// Scratch: replicas per place in a round.
+    /// Scratch space for the replicas per node in one round.
     used: Vec<u64>,
 }
 
@@ -65,7 +65,7 @@ impl Rounds {
         self.mark(dims);
     }
 
-    /// Remembers a decision.
+    /// Records a decision.
     pub fn record(
         &mut self,
         place: usize,
@@ -88,7 +88,7 @@ impl Rounds {
         self.replicas += replicas;
     }
 
-    /// Makes as many whole rounds at once as may be made, if the state has recurred. Returns what is left of `left`.
+    /// Applies as many rounds as possible at once, if the state has recurred. Returns the replicas that remain of `left`.
     pub fn skip(
         &mut self,
         batch: &mut Batch,
@@ -99,7 +99,7 @@ impl Rounds {
         if self.taken.is_empty() || left == 0 {
             return left;
         }
-        // What has not recurred may still do so; whether it matters is looked at now and then.
+        // A dimension whose domains changed unevenly needs a scan of its domains, which runs only when the budget allows.
         let moved = batch
             .dims
             .iter()
@@ -136,7 +136,7 @@ impl Rounds {
         }
         let mut left = left - rounds * self.replicas;
         if rounds < limit {
-            // What is left is part of one more round, which may be made.
+            // The remaining replicas are a prefix of one more round, which is within the limit.
             for &(place, replicas) in &self.taken {
                 let replicas = replicas.min(left);
                 placed[place] += replicas;
@@ -177,7 +177,7 @@ impl Rounds {
         }
     }
 
-    /// How many rounds no place is filled in.
+    /// Returns how many rounds can be applied before a node becomes full.
     fn by_room(&mut self, batch: &Batch) -> u64 {
         self.used.resize(batch.room.len(), 0);
         let mut limit = u64::MAX;
@@ -193,7 +193,7 @@ impl Rounds {
         limit
     }
 
-    /// How many rounds may follow as far as a dimension goes whose live domains have all moved by `step`.
+    /// Returns how many rounds a dimension allows whose live domains all changed by `step`.
     fn uniform(&self, dim: usize, dimension: &Dimension, step: i64, direction: Direction) -> u64 {
         let rounds = |distance: i64| u64::try_from(distance / step).unwrap_or(0);
         let live = dimension.live_minimum();
@@ -226,7 +226,7 @@ impl Rounds {
                 if !dimension.has_minimum() {
                     return u64::MAX;
                 }
-                // Going down, who held the minimum at the checkpoint holds it from then on.
+                // When removing, live domains that held the minimum at the checkpoint keep holding it.
                 if self.minima[dim].is_some_and(|before| before <= settled) {
                     return u64::MAX;
                 }
@@ -235,14 +235,14 @@ impl Rounds {
         }
     }
 
-    /// The same for a hard dimension whose domains have moved differently when replicas were added. `None`: some domain
-    /// was not judged the same throughout.
+    /// Returns how many rounds a hard dimension allows whose domains changed unevenly while replicas were added. Returns
+    /// `None` if the filter result of some domain was not constant.
     ///
-    /// Say that a domain moves by `step` in a round and the ceiling by `rise`. Counts and the ceiling never fall, so
-    /// what holds of the first and the last moment of a round holds in between. A domain is judged the same in each
-    /// round if `step` is `rise`; if its greatest count lies within the least ceiling; or if its least count lies
-    /// beyond the greatest ceiling. The ceiling rises by the same in each round if `rise` is 0, as then a domain that
-    /// does not move holds the minimum; or if domains that move by `rise` hold it throughout.
+    /// Suppose that per round a domain's count grows by `step` and the ceiling by `rise`. Neither ever falls, so a bound
+    /// that holds at the start and the end of a round holds throughout. A domain's filter results are the same in each round
+    /// if `step` equals `rise`, if its highest count is within the lowest ceiling, or if its lowest count is above the
+    /// highest ceiling. The ceiling rises equally in each round if `rise` is 0 (an unchanged domain then holds the minimum),
+    /// or if domains that grow by `rise` hold the minimum throughout.
     fn judged_alike(&self, dim: usize, dimension: &Dimension) -> Option<u64> {
         let (first, last) = (self.ceilings[dim]?, ceiling(dimension)?);
         let rise = last - first;
@@ -291,7 +291,7 @@ impl Rounds {
     }
 }
 
-/// The true count up to which places pass.
+/// Returns the highest absolute count at which a node passes a hard dimension.
 fn ceiling(dimension: &Dimension) -> Option<i64> {
     Some(dimension.ceiling()? + dimension.base())
 }

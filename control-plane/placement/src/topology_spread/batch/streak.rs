@@ -1,4 +1,4 @@
-//! How often the same class is chosen in a row, and whether only differences of counts decided.
+//! Computes how many consecutive replicas go to the same class, and whether only differences of counts decided.
 
 use std::cmp::Ordering;
 
@@ -11,16 +11,16 @@ use super::{
 };
 use crate::topology_spread::score::{rounded, term};
 
-/// Sums that differ by more than this differ when they are rounded, wherever they lie: a little more than 1, for what
-/// doubles of this size lose.
+/// Score sums that differ by more than this always differ after rounding. The margin above 1 covers the floating-point
+/// error of sums up to [`MAX_EXACT_SUM`].
 const APART: f64 = 1.001;
 
-/// Sums up to this are exact enough for [`APART`].
+/// The largest sum that is precise enough for [`MIN_SCORE_GAP`].
 const LARGEST_SUM: f64 = (1_u64 << 38) as f64;
 
 impl Chooser {
-    /// For how many replicas in a row the best one stays the best: nothing that is decided by changes meanwhile but its
-    /// own counts, and others only get worse.
+    /// Returns for how many consecutive replicas the best candidate stays the best. During that streak only its own counts
+    /// change, and other candidates can only get worse.
     pub(super) fn run(
         &self,
         best: usize,
@@ -73,7 +73,7 @@ impl Chooser {
         let Some(second) = second else {
             return most;
         };
-        // The replica after this many still goes there.
+        // Whether the best candidate still wins after it has received `after` replicas.
         let stays = |after: u64| self.beats(best, second, after, dims, classes);
         if !stays(1) {
             return 1;
@@ -98,7 +98,7 @@ impl Chooser {
         dims: &[Dimension],
         classes: &Classes,
     ) -> bool {
-        // Far beyond any count: the sum would lose what decides.
+        // The bound is far above any real count. Beyond it, the floating-point sum would lose precision.
         let Some(after) = i64::try_from(after).ok().filter(|&after| after < 1 << 40) else {
             return false;
         };
@@ -130,7 +130,7 @@ impl Chooser {
         }
     }
 
-    /// Whether only differences of counts decided, so that the same is chosen when all soft counts are shifted.
+    /// Returns whether only differences of counts decided, so that shifting all soft counts leaves the choice unchanged.
     pub(super) fn by_differences(
         &self,
         best: usize,
@@ -143,7 +143,7 @@ impl Chooser {
         }
         let winner = &self.open[best];
         if winner.sum.is_infinite() {
-            // Nothing that is scored passes.
+            // No scored node is feasible.
             return true;
         }
         let levels = self.levels_of(best);

@@ -1,4 +1,4 @@
-//! What the soft constraints weigh.
+//! The weights of soft constraints (kube-scheduler's topology normalizing weights).
 
 use super::{
     buckets::{Buckets, Group},
@@ -9,7 +9,7 @@ use super::{
 use crate::topology_spread::score::weight;
 
 impl Chooser {
-    /// Brings the weights up to the places that pass now.
+    /// Recomputes the weights from the currently feasible nodes.
     pub(super) fn weigh(&mut self, dims: &[Dimension], classes: &Classes, buckets: &mut Buckets) {
         let counts = |group: &Group, passes: bool| passes && group.passing > 0;
         for at in 0..self.soft.len() {
@@ -44,8 +44,8 @@ impl Chooser {
                         continue;
                     }
                     let domain = classes.position(group.example, dim).domain as usize;
-                    // The example of a group of places that are not scored is in no domain, and such a group passes
-                    // nothing that is.
+                    // The representative of a group can be a class that is not scored. It is then in no domain, and the
+                    // lookup below skips it.
                     if let Some(seen) = self.seen[dim].get_mut(domain)
                         && *seen != self.stamp
                     {

@@ -1,4 +1,4 @@
-//! A plan with its reasons, place by place and domain by domain: for programs as JSON, for people as tables.
+//! Explains a plan per node and per domain. The explanation serializes to JSON and displays as tables.
 
 mod table;
 
@@ -14,107 +14,107 @@ use super::{
     plan::{Plan, Wish},
 };
 
-/// What is known of the places beside what decides.
+/// Details of the nodes that appear in an explanation but do not affect the plan.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Facts<'a> {
-    /// Names, by place.
+    /// The name of each node.
     pub names: &'a [&'a str],
-    /// By place: it has no nodes yet. May be left empty.
+    /// Whether each entry is a cell that has no nodes yet. The slice may be empty.
     pub empty: &'a [bool],
-    /// By topology key: values that are known to be possible, though no place has them yet.
+    /// For each topology key, the values that are known to be possible even if no node has them yet.
     pub known: Option<&'a BTreeMap<String, BTreeSet<String>>>,
 }
 
-/// Everything that there is to say of a plan.
+/// The explanation of a topology spread plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Explanation {
-    /// How many replicas there are to be.
+    /// The desired number of replicas.
     pub replicas: u64,
-    /// For how many of them there is no place.
+    /// The number of replicas that could not be placed.
     pub unplaced: u64,
-    /// In the order of their names.
+    /// A report for each node, sorted by name.
     pub places: Vec<PlaceReport>,
-    /// The hard ones first, in the order of the constraints.
+    /// A report for each constraint: hard ones first, in declaration order.
     pub constraints: Vec<ConstraintReport>,
 }
 
-/// One place.
+/// The state of one node or cell under a plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PlaceReport {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Replicas that it is to hold.
+    /// The planned replicas.
     pub replicas: u64,
-    /// Replicas that it holds.
+    /// The current replicas.
     pub previous: u64,
-    /// Replicas that it could hold; `None`: no limit.
+    /// The replicas that the node can hold; `None` for no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub capacity: Option<u64>,
-    /// Whether it would take one more, and why not.
+    /// Whether the node could take one more replica, or why not.
     #[serde(flatten)]
     pub answer: Answer,
-    /// The same in words.
+    /// The message for `answer`.
     pub reason: String,
 }
 
-/// Whether a place would take one more replica.
+/// Whether a node could take one more replica, or why not.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "verdict", rename_all_fields = "camelCase")]
 pub enum Answer {
-    /// It would.
+    /// The node could take another replica.
     Open,
-    /// It holds all that it can.
+    /// The node has no free capacity.
     Full,
-    /// The affinity of the pod leaves it out.
+    /// The node does not match the pod's node selector or node affinity.
     NotAccepted,
-    /// The pod does not tolerate a taint.
+    /// The node has a taint that the pod does not tolerate.
     Tainted {
-        /// `key=value:effect`.
+        /// The taint, as `key=value:effect`.
         taint: String,
     },
-    /// It lacks the label of a hard constraint.
+    /// The node lacks the topology key of a hard constraint.
     MissingKey {
-        /// The label.
+        /// The missing label key.
         topology_key: String,
     },
-    /// A hard constraint would be broken.
+    /// Another replica would exceed the `maxSkew` of a hard constraint.
     Skewed {
-        /// The label of the constraint.
+        /// The constraint's topology key.
         topology_key: String,
-        /// The domain of the place.
+        /// The node's domain.
         domain: String,
-        /// Pods in the domain.
+        /// The number of matching pods in the domain.
         count: i64,
-        /// What skew is measured from.
+        /// The global minimum, from which skew is measured.
         minimum: i64,
-        /// What the skew would be.
+        /// The skew that another replica would cause.
         skew: i64,
-        /// What it may be.
+        /// The constraint's `maxSkew`.
         max_skew: i64,
     },
 }
 
-/// One constraint.
+/// The state of one constraint under a plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ConstraintReport {
-    /// The label whose values are the domains.
+    /// The label key whose values are the topology domains.
     pub topology_key: String,
     /// `DoNotSchedule` or `ScheduleAnyway`.
     pub when_unsatisfiable: &'static str,
-    /// What the skew may be.
+    /// The constraint's `maxSkew`.
     pub max_skew: i64,
-    /// How many domains there must be for the minimum to count.
+    /// The constraint's `minDomains`. With fewer eligible domains, the global minimum is 0.
     pub min_domains: i64,
-    /// Domains that count.
+    /// The number of eligible domains.
     pub counted_domains: usize,
-    /// What skew is measured from.
+    /// The global minimum, from which skew is measured.
     pub minimum: i64,
-    /// How far the fullest domain lies above that.
+    /// The difference between the fullest domain and the global minimum.
     pub skew: i64,
-    /// By value.
+    /// A report for each domain, sorted by label value.
     pub domains: Vec<DomainReport>,
 }
 
@@ -122,17 +122,17 @@ pub struct ConstraintReport {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DomainReport {
-    /// The value of the label.
+    /// The domain's label value.
     pub value: String,
-    /// Pods that the constraint counts, those planned included.
+    /// The number of pods that the constraint counts, including planned replicas.
     pub count: i64,
-    /// Replicas of the plan.
+    /// The planned replicas in the domain.
     pub replicas: u64,
-    /// Places in it.
+    /// The number of nodes or cells in the domain.
     pub places: usize,
-    /// Whether it counts for the minimum.
+    /// Whether the domain is eligible, that is, included in the global minimum.
     pub counted: bool,
-    /// It is known, and has no nodes yet.
+    /// Whether the domain is known but has no nodes yet.
     pub empty: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Explanations in words and tables.
+//! Formats explanations as messages and tables.
 
 use std::fmt::{self, Write as _};
 
@@ -7,11 +7,13 @@ use super::{Answer, ConstraintReport, DomainReport, Explanation, PlaceReport};
 impl fmt::Display for Answer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Open => f.write_str("takes more"),
-            Self::Full => f.write_str("full"),
-            Self::NotAccepted => f.write_str("left out by node selector or affinity"),
-            Self::Tainted { taint } => write!(f, "taint {taint} is not tolerated"),
-            Self::MissingKey { topology_key } => write!(f, "has no label {topology_key}"),
+            Self::Open => f.write_str("had capacity for more replicas"),
+            Self::Full => f.write_str("had no free capacity"),
+            Self::NotAccepted => f.write_str("did not match the pod's node selector or affinity"),
+            Self::Tainted { taint } => write!(f, "had untolerated taint {taint}"),
+            Self::MissingKey { topology_key } => {
+                write!(f, "had no label {topology_key} (the topologyKey)")
+            }
             Self::Skewed {
                 topology_key,
                 domain,
@@ -21,7 +23,7 @@ impl fmt::Display for Answer {
                 max_skew,
             } => write!(
                 f,
-                "{topology_key}={domain} holds {count}, the least {minimum}: skew would be {skew} of at most {max_skew}"
+                "would exceed maxSkew {max_skew} in {topology_key}={domain} ({count} pods, global minimum {minimum}, skew would be {skew})"
             ),
         }
     }
@@ -30,21 +32,21 @@ impl fmt::Display for Answer {
 impl fmt::Display for Explanation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let placed = self.replicas - self.unplaced.min(self.replicas);
-        write!(f, "{placed} of {} replicas have a place", self.replicas)?;
+        write!(f, "{placed} of {} replicas placed", self.replicas)?;
         if self.unplaced > 0 {
-            write!(f, ", {} have none", self.unplaced)?;
+            write!(f, ", {} unplaced", self.unplaced)?;
         }
         writeln!(f, "\n")?;
         table(
             f,
-            ["PLACE", "REPLICAS", "BEFORE", "CAPACITY", "ONE MORE"],
+            ["NODE", "REPLICAS", "PREVIOUS", "CAPACITY", "NEXT REPLICA"],
             self.places.iter().map(place),
         )?;
         for constraint in &self.constraints {
             writeln!(f, "\n{constraint}")?;
             table(
                 f,
-                ["DOMAIN", "PODS", "OF THESE", "PLACES", "NOTE"],
+                ["DOMAIN", "PODS", "REPLICAS", "NODES", "NOTE"],
                 constraint
                     .domains
                     .iter()
@@ -59,13 +61,13 @@ impl fmt::Display for ConstraintReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} by {}: skew {} of at most {}, measured from {}",
+            "{} by {}: skew {}, maxSkew {}, global minimum {}",
             self.when_unsatisfiable, self.topology_key, self.skew, self.max_skew, self.minimum
         )?;
         if i64::try_from(self.counted_domains).is_ok_and(|count| count < self.min_domains) {
             write!(
                 f,
-                ", as there are {} domains of at least {}",
+                ", because there are only {} eligible domains and minDomains is {}",
                 self.counted_domains, self.min_domains
             )?;
         }
@@ -89,11 +91,11 @@ fn domain(constraint: &ConstraintReport, domain: &DomainReport) -> [String; 5] {
     let note = if domain.empty {
         "known, has no nodes yet"
     } else if !domain.counted {
-        "left out by a policy or a missing label"
+        "excluded by a node inclusion policy or a missing label"
     } else if domain.count - constraint.minimum > constraint.max_skew {
-        "too full"
+        "exceeds maxSkew"
     } else if domain.count <= constraint.minimum {
-        "the least"
+        "at the global minimum"
     } else {
         ""
     };
@@ -106,7 +108,7 @@ fn domain(constraint: &ConstraintReport, domain: &DomainReport) -> [String; 5] {
     ]
 }
 
-/// Columns as wide as their widest entry, the last one open.
+/// Writes a table whose columns are as wide as their widest entry, without trailing spaces.
 fn table<const N: usize>(
     f: &mut fmt::Formatter<'_>,
     head: [&str; N],
