@@ -1,7 +1,7 @@
-//! What the store costs: `cargo bench -p evenkeel-store`.
+//! Store benchmarks: `cargo bench -p evenkeel-store`.
 //!
-//! Figures that are not times (writes per fsync, p99, write amplification, bytes per watcher, opening) are printed on
-//! lines of their own, each after `report:`.
+//! Results that criterion does not measure (writes per fsync, p99, write amplification, bytes per watcher, open time after a
+//! crash) are printed on lines that start with `report:`.
 
 use std::{
     hint::black_box,
@@ -18,7 +18,7 @@ use evenkeel_store::{
 use futures::FutureExt as _;
 use tokio::runtime::Runtime;
 
-/// What an agent's status with pods that come and go is like.
+/// The typical size of an agent's status update in a cluster with pod churn.
 const BODY_BYTES: usize = 7_000;
 
 #[expect(
@@ -63,7 +63,7 @@ async fn open(dir: &Path) -> Store {
         .expect("a store")
 }
 
-/// Creates so many objects, and returns their revisions.
+/// Creates `count` objects and returns their revisions.
 async fn fill(store: &Store, count: usize, bytes: usize) -> Vec<Revision> {
     let mut revisions = Vec::with_capacity(count);
     for chunk in (0..count).collect::<Vec<_>>().chunks(500) {
@@ -77,14 +77,14 @@ async fn fill(store: &Store, count: usize, bytes: usize) -> Vec<Revision> {
     revisions
 }
 
-/// Updates of as many objects as there are writers, each its own: returns how long each write took.
+/// Runs concurrent writers that each update their own object, and returns the latency of every write.
 async fn update(store: &Store, writers: usize, writes: usize) -> Vec<Duration> {
     let tasks: Vec<_> = (0..writers)
         .map(|writer| {
             let store = store.clone();
             tokio::spawn(async move {
                 let key = key(writer);
-                let mut at = store.get(&key).expect("there").revision;
+                let mut at = store.get(&key).expect("the object exists").revision;
                 let mut times = Vec::with_capacity(writes / writers);
                 for _ in 0..writes / writers {
                     let write = put(&key, Precondition::At(at), BODY_BYTES);
@@ -162,12 +162,12 @@ fn watches(c: &mut Criterion) {
     }
     let target = key(7);
     let write = |store: &Store| {
-        let at = store.get(&target).expect("there").revision;
+        let at = store.get(&target).expect("the object exists").revision;
         let write = put(&target, Precondition::At(at), BODY_BYTES);
         store
             .commit(vec![write])
             .now_or_never()
-            .expect("at once in memory")
+            .expect("an in-memory commit completes immediately")
             .expect("written")
     };
     let mut group = c.benchmark_group("one write");
@@ -180,11 +180,14 @@ fn watches(c: &mut Criterion) {
             .map(|_| store.list_and_watch(&Scope::all(clusters())).1)
             .collect();
         group.throughput(Throughput::Elements(count as u64));
-        group.bench_function(format!("told to all of {count} watchers, and taken"), |b| {
+        group.bench_function(format!("delivered to all of {count} watchers"), |b| {
             b.iter(|| {
                 write(&store);
                 for watch in &mut all {
-                    let event = watch.next().now_or_never().expect("told already");
+                    let event = watch
+                        .next()
+                        .now_or_never()
+                        .expect("the event is already queued");
                     black_box(event).expect("open").expect("no lag");
                 }
             });
@@ -214,7 +217,11 @@ fn lists(c: &mut Criterion) {
         ..ListQuery::default()
     };
     group.bench_function("1,000 changes back", |b| {
-        b.iter(|| store.list(&scope, &back, &|_| true).expect("remembered"));
+        b.iter(|| {
+            store
+                .list(&scope, &back, &|_| true)
+                .expect("the revision is retained")
+        });
     });
     group.finish();
 }
@@ -230,7 +237,7 @@ fn opening(c: &mut Criterion) {
     runtime.block_on(store.close()).expect("closed");
     let mut group = c.benchmark_group("open with 10,000 objects of 8 kB");
     group.sample_size(10);
-    group.bench_function("after a clean end", |b| {
+    group.bench_function("after a clean shutdown", |b| {
         b.iter(|| {
             let store = runtime.block_on(open(dir.path()));
             runtime.block_on(store.close()).expect("closed");
@@ -260,7 +267,7 @@ fn renewals(c: &mut Criterion) {
     });
 }
 
-/// What the process holds in memory, where the system tells.
+/// Returns the resident set size of this process, if `/proc` provides it.
 fn resident_bytes() -> Option<usize> {
     let statm = std::fs::read_to_string("/proc/self/statm").ok()?;
     let pages: usize = statm.split(' ').nth(1)?.parse().ok()?;

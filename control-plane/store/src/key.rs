@@ -1,8 +1,8 @@
-//! Names of objects.
+//! Object keys, and the scopes of lists and watches.
 
 use std::{fmt, sync::Arc};
 
-/// A kind of object as the store knows it: `group/plural`, with an empty group for the core one (`/namespaces`).
+/// A resource type in the form `group/plural`. The core group is empty, as in `/namespaces`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Resource(Arc<str>);
 
@@ -30,11 +30,11 @@ impl fmt::Debug for Resource {
     }
 }
 
-/// The name of one object. Objects of one resource are ordered by the bytes of `path`, as in the reference API server.
+/// The key of one object. Keys of one resource sort by the bytes of `path`, as in kube-apiserver.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key {
     pub resource: Resource,
-    /// `namespace/name`, or `name` for a cluster-scoped object. Neither part holds a slash.
+    /// `namespace/name`, or `name` for a cluster-scoped object. Neither part contains a slash.
     pub path: Arc<str>,
 }
 
@@ -64,13 +64,13 @@ impl fmt::Debug for Key {
     }
 }
 
-/// What a list or a watch covers: a resource, or one namespace of it, or one object.
+/// The scope of a list or watch: a whole resource, one namespace of it, or one object.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Scope {
     pub resource: Resource,
     pub namespace: Option<Arc<str>>,
-    /// With a namespace, or for a cluster-scoped resource: the one object of this name. Watches of one object cost
-    /// nothing when others change.
+    /// Selects a single object if `namespace` is set or the resource is cluster-scoped. A watch of one object costs nothing
+    /// when other objects change.
     pub name: Option<Arc<str>>,
 }
 
@@ -99,7 +99,7 @@ impl Scope {
         }
     }
 
-    /// A scope with a name but no namespace names cluster-scoped objects, and objects of that name in every namespace.
+    /// Returns whether `key` is in the scope. A name without a namespace matches in every namespace, and cluster-scoped objects.
     pub fn contains(&self, key: &Key) -> bool {
         self.resource == key.resource
             && self

@@ -1,16 +1,16 @@
-//! Objects, revisions and watches.
+//! The storage layer of the API server: objects, revisions and the watch cache.
 //!
-//! Everything that Evenkeel knows is an object under a [`Key`], written by conditional transactions in one order of
-//! [`Revision`]s. Reads and watches are served from memory, where each object is held once, as the bytes that go on
-//! the wire. This crate knows no HTTP and no kind.
+//! All of Evenkeel's state is stored as objects, each under a [`Key`]. Conditional transactions write them in one total order of
+//! [`Revision`]s. Reads and watches are served from memory, which holds each object once, as the JSON that clients receive.
+//! This crate has no knowledge of HTTP or of specific kinds.
 //!
-//! - [`key`]: names of objects and scopes of lists and watches
-//! - [`object`]: encoded objects and how a revision is put into them
-//! - [`write`](mod@write): conditional transactions and how they fail
-//! - [`list`], [`watch`]: what is there, and what changes
-//! - [`store`]: the handle to all of it
-//! - [`engine`]: what keeps objects on disk, behind one trait
-//! - [`restore`](mod@restore): a store out of a backup; [`migrate`](mod@migrate): one out of another
+//! - [`key`]: object keys, and the scopes of lists and watches
+//! - [`object`]: encoded objects and the insertion of `resourceVersion`
+//! - [`write`](mod@write): conditional transactions and their errors
+//! - [`list`], [`watch`]: list queries and watch events
+//! - [`store`]: the [`Store`] handle, which is the entry point
+//! - [`engine`]: the storage backends (redb, etcd, memory) behind one trait
+//! - [`restore`](mod@restore): restore from a backup; [`migrate`](mod@migrate): copy one store into another
 
 mod cache;
 pub mod engine;

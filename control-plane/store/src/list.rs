@@ -1,35 +1,35 @@
-//! Lists.
+//! List queries and their results.
 
 use std::sync::Arc;
 
 use crate::{Object, Revision};
 
-/// Which part of a list is wanted, and of when.
+/// The page and the revision that a list request asks for.
 #[derive(Clone, Debug, Default)]
 pub struct ListQuery {
-    /// Only objects whose path comes behind this one.
+    /// Restricts the list to objects whose path sorts after this one.
     pub after: Option<String>,
-    /// At most so many.
+    /// The maximum number of objects to return.
     pub limit: Option<usize>,
-    /// As it was at this revision. One that is not reached yet means now: see
+    /// The revision to list at. A future revision lists the current state; to wait for it, use
     /// [`Store::reached`](crate::Store::reached).
     pub at: Option<Revision>,
 }
 
-/// Objects in the order of the bytes of their paths.
+/// The result of a list, sorted by the bytes of the object paths.
 #[derive(Clone, Debug)]
 pub struct Listing {
     pub objects: Vec<Arc<Object>>,
-    /// The revision at which this is the whole truth.
+    /// The revision of which this list is a consistent snapshot.
     pub revision: Revision,
-    /// Whether objects that the filter takes were left out by the limit.
+    /// Whether the limit cut off objects that match the filter.
     pub more: bool,
-    /// How many were left out, where `more`: exact only when the filter takes everything.
+    /// The number of remaining objects if `more` is set. It is exact only if the filter matches every object.
     pub remaining: Option<usize>,
 }
 
 impl Listing {
-    /// Everything that a filter takes.
+    /// Builds an unpaginated list of the objects that match `filter`.
     pub(crate) fn all(
         mut objects: Vec<Arc<Object>>,
         revision: Revision,
@@ -45,9 +45,9 @@ impl Listing {
     }
 }
 
-/// The store does not remember so far back. Whoever asked lists anew.
+/// The requested revision is older than the retained history. The client must relist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("revision {requested} is too old: the oldest one known is {oldest}")]
+#[error("revision {requested} is too old: the oldest available revision is {oldest}")]
 pub struct Expired {
     pub requested: Revision,
     pub oldest: Revision,

@@ -1,4 +1,4 @@
-//! A store out of another one, on whatever engines they are.
+//! Migration of all data from one store to another, across storage engines.
 
 use std::{fmt::Write as _, path::Path};
 
@@ -10,28 +10,28 @@ use crate::{
     restore,
 };
 
-/// Objects of one transaction: etcd takes 128 by default.
+/// The maximum number of writes per transaction. etcd allows 128 by default.
 const WRITES: usize = 100;
-/// Bytes of one transaction, beyond the first object: etcd takes 1.5 MiB by default.
+/// The maximum bytes per transaction, unless a single object is larger. etcd allows 1.5 MiB by default.
 const BYTES: usize = 512 << 10;
-/// Objects that are read at a time.
+/// The number of objects read per page.
 const PAGE: usize = 1_000;
 
-/// What a store holds, so that two can be compared.
+/// The object count and checksum of a store, used to compare two stores.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Content {
     pub objects: u64,
-    /// SHA-256 of each key with its object, revisions left out, all of them combined by exclusive or, since engines have orders
-    /// of their own; hex.
+    /// The XOR of the SHA-256 digests of each key and its object (without revision), in hex. XOR makes the checksum independent
+    /// of the key order, which differs between engines.
     pub checksum: String,
 }
 
-/// Why nothing was moved, or not all of it.
+/// The reason why a migration failed or is incomplete.
 #[derive(Debug, thiserror::Error)]
 pub enum MigrateError {
-    #[error("the store to move into is not empty: it holds {0} objects")]
+    #[error("the destination store is not empty: it contains {0} objects")]
     NotEmpty(u64),
-    #[error("the store to move out of is empty")]
+    #[error("the source store is empty")]
     Empty,
     #[error("{0}")]
     Read(#[from] EngineError),
@@ -39,14 +39,16 @@ pub enum MigrateError {
     Write(#[from] CommitError),
     #[error("{0}")]
     Open(#[from] OpenError),
-    #[error("what arrived is not what was sent: {sent:?}, {arrived:?}")]
+    #[error(
+        "failed to verify the migration: the source has {sent:?}, the destination has {arrived:?}"
+    )]
     Different { sent: Content, arrived: Content },
 }
 
-/// Copies everything into an empty store, and reads it again from there.
+/// Copies all objects and state blobs into an empty store, then reads the objects back to verify the checksum.
 ///
-/// Objects get revisions of the new store. Clients that go on from before are told that theirs expired, and list anew. When
-/// it fails halfway the new store holds a part; the old one is never changed.
+/// Objects get new revisions from the destination. Clients that resume from an old revision get an Expired error and relist.
+/// A failure can leave a partial copy in the destination; the content of the source is never changed.
 pub async fn migrate(from: &Store, to: &Store) -> Result<Content, MigrateError> {
     let there = content(to).await?;
     if there.objects > 0 {
@@ -83,11 +85,11 @@ pub async fn migrate(from: &Store, to: &Store) -> Result<Content, MigrateError> 
     }
 }
 
-/// Copies everything into a directory that has no store yet. Its revisions begin far ahead, as those of a restored one.
+/// Migrates into a data directory that has no store yet. Revisions start far ahead, as they do after a restore.
 pub async fn migrate_into(from: &Store, dir: &Path) -> Result<Content, MigrateError> {
     let passing = dir.join("migrating");
     let failed = |source| MigrateError::Open(crate::engine::embedded::io_error(&passing, source));
-    // Left by one that was interrupted.
+    // Remove the leftovers of an interrupted migration.
     match std::fs::remove_dir_all(&passing) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(failed(error)),
         _ => {}
@@ -133,7 +135,7 @@ impl Hash {
     fn end(self) -> Content {
         let mut checksum = String::new();
         for byte in self.digests {
-            // Writing into a string does not fail.
+            // Writing to a `String` cannot fail.
             let _ = write!(checksum, "{byte:02x}");
         }
         Content {
@@ -143,7 +145,7 @@ impl Hash {
     }
 }
 
-/// Everything that an engine holds, one after the other.
+/// An async iterator over all objects of an engine, which reads them page by page.
 struct Pages<'a> {
     store: &'a Store,
     query: Option<RangeQuery>,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::Key;
 
-/// The place of a write in the one order of all durable writes. A `resourceVersion` is its decimal form.
+/// The position of a write in the total order of durable writes. A `resourceVersion` is its decimal form.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Revision(pub u64);
 
@@ -22,28 +22,28 @@ impl fmt::Display for Revision {
     }
 }
 
-/// What selectors look at, taken out of an object once, when it is written.
+/// The labels and fields that selectors match on, extracted once when the object is written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Attributes {
-    /// Sorted by key.
+    /// The labels, sorted by key.
     pub labels: Box<[(Box<str>, Box<str>)]>,
-    /// Selectable fields beyond name and namespace, sorted by path (`status.phase`).
+    /// The selectable fields other than name and namespace, sorted by path (such as `status.phase`).
     pub fields: Box<[(Box<str>, Box<str>)]>,
 }
 
-/// An object as its writer encoded it: JSON without `metadata.resourceVersion`, which only the commit knows.
+/// An encoded object before its commit: JSON without `metadata.resourceVersion`, which the commit assigns.
 #[derive(Clone, Debug)]
 pub struct Body {
     /// One JSON object.
     pub json: Vec<u8>,
-    /// Offset just behind the opening brace of `metadata`, where `"resourceVersion":"N",` goes. `metadata` is never
-    /// empty: it holds a name.
+    /// The offset just after the opening brace of `metadata`, where `"resourceVersion":"N",` is inserted. `metadata` is never
+    /// empty, because it has a name.
     pub version_at: usize,
     pub attributes: Attributes,
 }
 
 impl Body {
-    /// Whether the revision can be put in: what is wrong here would be found only when the store is opened again.
+    /// Returns whether `version_at` is a valid insertion point. Unchecked, a bad offset would surface only at the next open.
     pub(crate) fn is_sound(&self) -> bool {
         let before = self.version_at.checked_sub(1);
         before.and_then(|at| self.json.get(at)) == Some(&b'{')
@@ -51,14 +51,14 @@ impl Body {
     }
 }
 
-/// A stored object: immutable, shared, with its revision in its bytes.
+/// A stored object. It is immutable and shared, and its JSON includes its revision.
 #[derive(Clone)]
 pub struct Object {
     pub key: Key,
-    /// JSON, with `metadata.resourceVersion`. Goes on the wire as it is.
+    /// The JSON with `metadata.resourceVersion`, sent to clients unchanged.
     pub json: Bytes,
     pub revision: Revision,
-    /// The revision of the write that created it.
+    /// The revision that created the object.
     pub created: Revision,
     pub attributes: Arc<Attributes>,
     pub(crate) version_at: usize,
@@ -71,7 +71,7 @@ impl fmt::Debug for Object {
 }
 
 impl Object {
-    /// Puts the revision of the commit into an encoded object.
+    /// Builds a stored object by inserting the commit's revision into an encoded body.
     pub fn assemble(key: Key, body: Body, revision: Revision, created: Revision) -> Self {
         let version = format!("\"resourceVersion\":\"{revision}\",");
         let mut json = Vec::with_capacity(body.json.len() + version.len());
@@ -88,8 +88,8 @@ impl Object {
         }
     }
 
-    /// The same content under another revision: what a deletion reports, and what a watcher sees of an object that
-    /// left its selection.
+    /// Returns a copy with another revision. Deleted events carry such a copy, both for a real deletion and for an object that
+    /// stopped matching a watcher's selector.
     #[must_use]
     pub fn at(&self, revision: Revision) -> Self {
         let body = self.without_revision();
@@ -98,7 +98,7 @@ impl Object {
         object
     }
 
-    /// As its writer encoded it, without attributes.
+    /// Returns the body without the revision and without attributes.
     pub(crate) fn without_revision(&self) -> Body {
         Body {
             json: self.body().concat(),
@@ -107,7 +107,7 @@ impl Object {
         }
     }
 
-    /// The bytes before and behind the revision: what an engine keeps.
+    /// Returns the JSON before and after the `resourceVersion` field, which is the form that engines store.
     pub fn body(&self) -> [&[u8]; 2] {
         let version = "\"resourceVersion\":\"\",".len() + decimal_digits(self.revision.0);
         [

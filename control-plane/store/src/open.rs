@@ -1,26 +1,26 @@
-//! Why a store cannot be opened.
+//! Errors from opening or restoring a store.
 
 use std::{io, path::PathBuf};
 
-/// Says what is wrong, where, and what can be done. A store that is refused is left as it is.
+/// The reason why a store failed to open, with the path and a remedy. A rejected store is not modified.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     #[error(
-        "{} is in use by another process: stop that one first, or give this one a data directory of its own",
+        "{} is in use by another process: stop that process, or use a different data directory",
         path.display()
     )]
     Locked { path: PathBuf },
-    #[error("cannot write to {}: {source}; the data directory must be writable by the user that this runs as", path.display())]
+    #[error("failed to write to {}: {source}; this path and its directory must be writable by the user that runs the control plane", path.display())]
     NotWritable { path: PathBuf, source: io::Error },
     #[error(
-        "{} is damaged: {reason}; it was left as it is: restore a backup into another, empty directory",
+        "{} is damaged: {reason}; the file was not modified; restore a backup into a new, empty directory",
         path.display()
     )]
     Damaged { path: PathBuf, reason: String },
-    #[error("{} is not a store of Evenkeel: {reason}; it was left as it is", path.display())]
+    #[error("{} is not an Evenkeel store: {reason}; the file was not modified", path.display())]
     Foreign { path: PathBuf, reason: String },
     #[error(
-        "{} has format {found}, and this version knows format {expected}: start the version that wrote it, or a newer one",
+        "{} has format {found}, but this version supports format {expected}: run the Evenkeel version that wrote it, or a newer one",
         path.display()
     )]
     Format {
@@ -28,7 +28,7 @@ pub enum OpenError {
         found: u32,
         expected: u32,
     },
-    #[error("{} is not empty ({entry} is there): restore into an empty directory", path.display())]
+    #[error("{} is not empty (it contains {entry}): restore into an empty directory", path.display())]
     NotEmpty { path: PathBuf, entry: String },
     #[error("etcd at {endpoints}: {reason}")]
     Etcd { endpoints: String, reason: String },

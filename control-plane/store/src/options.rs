@@ -1,47 +1,47 @@
-//! Limits and intervals.
+//! Store configuration: limits and intervals.
 
 use std::{sync::Arc, time::Duration};
 
 use crate::{Attributes, Resource};
 
-/// Takes the attributes out of the encoded JSON of an object: used for what is loaded from disk.
+/// A function that extracts labels and selectable fields from an object's JSON. It is called for objects read from an engine.
 pub type AttributesOf = Arc<dyn Fn(&Resource, &[u8]) -> Attributes + Send + Sync>;
 
-/// How much a store keeps and how much it lets wait.
+/// The limits on history, queues and batches of a store.
 #[derive(Clone)]
 pub struct StoreOptions {
     pub attributes: AttributesOf,
-    /// Bytes of object bodies in the ring of recent events: how far back lists at an older revision reach. Default
-    /// 16 MiB.
+    /// The maximum bytes of objects in the ring buffer of recent events, which bounds how old the revision of a list can be.
+    /// Default 16 MiB.
     pub ring_bytes: usize,
-    /// Events in the ring. Default 16,384.
+    /// The maximum number of events in the ring buffer. Default 16,384.
     pub ring_events: usize,
-    /// Deletions that are remembered, in memory and on disk: how far back a watch may start. Default 8,192.
+    /// The maximum number of deletions retained in memory and on disk. It bounds how far back a watch can start. Default 8,192.
     pub deletions: usize,
-    /// Bytes of the bodies of remembered deletions. Default 8 MiB.
+    /// The maximum bytes of the retained deleted objects. Default 8 MiB.
     pub deletion_bytes: usize,
-    /// Events that may wait for one watcher before it is told [`Lagged`](crate::Lagged). Default 8,192.
+    /// The maximum number of events queued for one watcher before it gets [`Lagged`](crate::Lagged). Default 8,192.
     pub watcher_events: usize,
-    /// Transactions that may wait for the writer; one more is [`Busy`](crate::CommitError::Busy). Default 4,096.
+    /// The maximum number of queued transactions. Further ones fail with [`Busy`](crate::CommitError::Busy). Default 4,096.
     pub max_pending_writes: usize,
-    /// Bytes of bodies that may wait for the writer. Default 64 MiB.
+    /// The maximum bytes of objects queued for the writer. Default 64 MiB.
     pub max_pending_bytes: usize,
-    /// Transactions that share one fsync. Default 1,024.
+    /// The maximum number of transactions per fsync. Default 1,024.
     pub max_batch_writes: usize,
-    /// Bytes of bodies that share one fsync, beyond the first transaction. Default 8 MiB.
+    /// The bytes of objects at which a batch (one fsync) accepts no further transaction. Default 8 MiB.
     pub max_batch_bytes: usize,
-    /// How often volatile writes are put on disk: at most so much of them is lost in a crash. Default 30 s.
+    /// The interval at which volatile writes are flushed to disk. A crash loses at most one interval of them. Default 30 s.
     pub checkpoint_interval: Duration,
-    /// Volatile objects that are put on disk with one commit, so that a checkpoint never holds up the writer.
+    /// The maximum number of volatile objects flushed per commit, so that a checkpoint does not stall other writes.
     /// Default 500.
     pub checkpoint_chunk: usize,
-    /// Pages that the embedded engine caches, in bytes. Reads come from memory anyway, so this serves the writer
-    /// alone. Default 8 MiB.
+    /// The size of the embedded engine's page cache in bytes. Only the writer benefits, because reads come from the watch cache.
+    /// Default 8 MiB.
     pub engine_cache_bytes: usize,
 }
 
 impl StoreOptions {
-    /// The defaults.
+    /// Returns the default options.
     pub fn new(attributes: AttributesOf) -> Self {
         Self {
             attributes,
@@ -60,7 +60,7 @@ impl StoreOptions {
         }
     }
 
-    /// The defaults, for objects that have no attributes.
+    /// Returns the default options with an extractor that yields no labels or fields.
     pub fn without_attributes() -> Self {
         Self::new(Arc::new(|_, _| Attributes::default()))
     }

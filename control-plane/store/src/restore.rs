@@ -1,4 +1,4 @@
-//! A store out of a backup.
+//! Restore of an embedded store from a backup file.
 
 use std::path::Path;
 
@@ -9,28 +9,27 @@ use crate::{
     },
 };
 
-/// How far the revision of a restored store is ahead of that of its backup: at a thousand writes per second, what is
-/// written in eleven days. Revisions that were given out after the backup was made are thus not given out again for
-/// other content.
+/// The amount by which a restore bumps the revision of the backup: eleven days at a thousand writes per second. The bump keeps
+/// revisions that were issued after the backup from being reused for different content.
 pub const REVISION_GAP: u64 = 1_000_000_000;
 
-/// What was restored.
+/// The result of a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Restored {
-    /// The revision that the store stands at now: [`REVISION_GAP`] ahead of the backup.
+    /// The revision of the restored store, which is [`REVISION_GAP`] ahead of the backup.
     pub revision: Revision,
     pub objects: u64,
 }
 
-/// Makes a store in a directory that is empty, or not there yet, out of a backup. The backup is read entirely before
-/// the store appears; whatever is wrong with it, the directory stays as it was.
+/// Restores a backup into an empty or missing directory. The whole backup is verified before the store file appears, so an
+/// invalid backup leaves no file behind.
 ///
-/// Clients that go on from before are told that their revision expired, and list anew.
+/// Clients that resume from an earlier revision get an Expired error and relist.
 pub fn restore(from: &Path, to_dir: &Path) -> Result<Restored, OpenError> {
     std::fs::create_dir_all(to_dir).map_err(|source| io_error(to_dir, source))?;
     for entry in std::fs::read_dir(to_dir).map_err(|source| io_error(to_dir, source))? {
         let entry = entry.map_err(|source| io_error(to_dir, source))?;
-        // What an interrupted restore left is replaced.
+        // The leftover of an interrupted restore is overwritten.
         if entry.file_name() == RESTORING_NAME {
             continue;
         }
@@ -42,7 +41,7 @@ pub fn restore(from: &Path, to_dir: &Path) -> Result<Restored, OpenError> {
     let partial = to_dir.join(RESTORING_NAME);
     let restored = restore_to(from, &partial, to_dir);
     if restored.is_err() {
-        // It may not be there; the error that matters is the first one.
+        // The file may not exist, and the original error is the one to report.
         let _ = std::fs::remove_file(&partial);
     }
     restored
@@ -52,12 +51,12 @@ fn restore_to(from: &Path, partial: &Path, to_dir: &Path) -> Result<Restored, Op
     std::fs::copy(from, partial).map_err(|source| io_error(from, source))?;
     #[cfg(unix)]
     {
-        // Secrets are in it, whoever may read the backup.
+        // The store contains Secrets, so do not inherit the permissions of the backup.
         use std::os::unix::fs::PermissionsExt as _;
         std::fs::set_permissions(partial, std::fs::Permissions::from_mode(0o600))
             .map_err(|source| io_error(partial, source))?;
     }
-    // A damaged file may make redb panic. Nothing is shared with what panics but the file, which is thrown away.
+    // redb can panic on a damaged file. The closure shares no state except that file, which is then deleted.
     let verified = std::panic::catch_unwind(|| {
         verify_and_advance(partial, &StoreOptions::without_attributes(), REVISION_GAP)
     });
@@ -71,7 +70,7 @@ fn restore_to(from: &Path, partial: &Path, to_dir: &Path) -> Result<Restored, Op
 }
 
 impl OpenError {
-    /// The same, about the file that the user knows.
+    /// Replaces the path in the error, so that it names the user's backup instead of the temporary copy.
     fn about(mut self, file: &Path) -> Self {
         match &mut self {
             Self::Locked { path }

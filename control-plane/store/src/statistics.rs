@@ -1,31 +1,31 @@
-//! Figures for metrics and tests.
+//! Store statistics for metrics and tests.
 
-/// What a store did since it was opened, and what it holds.
+/// The counters of a store since it was opened, and its current size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Statistics {
-    /// Durable transactions made.
+    /// The number of committed durable transactions.
     pub writes: u64,
-    /// Group commits that made them; `writes / commits` is how well they share.
+    /// The number of group commits. `writes / commits` is the average batch size.
     pub commits: u64,
-    /// Times that the operating system was asked to put data on disk.
+    /// The number of fsync calls.
     pub fsyncs: u64,
-    /// Bytes handed to the operating system.
+    /// The bytes written to the store file.
     pub written_bytes: u64,
-    /// Transactions that wait for the writer.
+    /// The number of transactions queued for the writer.
     pub pending_writes: u64,
-    /// Writes of one who led that were refused, because another process led by then.
+    /// The number of fenced writes that were rejected because this process had lost leadership.
     pub late_writes: u64,
-    /// Renewals: held in memory, on disk by the next checkpoint.
+    /// The number of volatile writes (renewals), which stay in memory until the next checkpoint.
     pub volatile_writes: u64,
-    /// Renewed objects that checkpoints put on disk.
+    /// The number of renewed objects that checkpoints flushed to disk.
     pub checkpointed: u64,
-    /// Durable changes, each told to whoever watches.
+    /// The number of durable changes published to watchers.
     pub events: u64,
     pub objects: usize,
-    /// Of all objects as they are now.
+    /// The total JSON size of all current objects.
     pub bytes: usize,
     pub ring_events: usize,
-    /// Of the bodies that the ring of recent events may keep alive.
+    /// The bytes of the objects that the ring buffer of recent events may keep alive.
     pub ring_bytes: usize,
     pub watchers: usize,
 }

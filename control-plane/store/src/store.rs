@@ -1,4 +1,4 @@
-//! The store: an engine, and the cache that answers for it.
+//! The store handle, which sends writes to a storage engine and serves reads from the watch cache.
 
 use std::{
     fmt,
@@ -26,10 +26,10 @@ use crate::{
     },
 };
 
-/// Objects that are taken over from the engine at a time, at the start.
+/// The number of objects loaded from the engine per page at startup.
 const LOAD_PAGE: usize = 1_000;
 
-/// A handle to a store; cheap to clone.
+/// A handle to a store. Cloning it is cheap.
 #[derive(Clone)]
 pub struct Store {
     inner: Arc<Inner>,
@@ -42,7 +42,7 @@ struct Inner {
 }
 
 impl Store {
-    /// Opens `dir/store.redb`, or makes it. Must be called in a tokio runtime.
+    /// Opens or creates `dir/store.redb`. Must be called in a tokio runtime.
     pub async fn open(dir: &Path, options: StoreOptions) -> Result<Self, OpenError> {
         let engine = EmbeddedEngine::open(dir, &options).await?;
         let opened = Self::over(Box::new(engine), &options).await;
@@ -52,12 +52,12 @@ impl Store {
         })
     }
 
-    /// Whether there is a store in a directory.
+    /// Returns whether `dir` contains a store file.
     pub fn exists(dir: &Path) -> bool {
         dir.join(FILE_NAME).exists()
     }
 
-    /// Opens what is kept in etcd under a prefix. Must be called in a tokio runtime.
+    /// Opens the store under a key prefix in etcd. Must be called in a tokio runtime.
     #[cfg(feature = "etcd")]
     pub async fn open_etcd(etcd: &EtcdOptions, options: StoreOptions) -> Result<Self, OpenError> {
         let failed = |error: EngineError| OpenError::Etcd {
@@ -68,7 +68,7 @@ impl Store {
         Self::over(Box::new(engine), &options).await.map_err(failed)
     }
 
-    /// A store that lives as long as its handles.
+    /// Creates an in-memory store, which lives until its last handle is dropped.
     #[expect(clippy::needless_pass_by_value, reason = "as in `open`")]
     pub fn in_memory(options: StoreOptions) -> Self {
         let cache = Arc::new(Cache::new(&options));
@@ -87,7 +87,7 @@ impl Store {
         }
     }
 
-    /// Fills the cache from an engine and serves from then on.
+    /// Fills the watch cache from `engine`, subscribes it to later changes and starts the maintenance task.
     pub(crate) async fn over(
         engine: Box<dyn Engine>,
         options: &StoreOptions,
@@ -122,12 +122,12 @@ impl Store {
         Ok(Self { inner })
     }
 
-    /// The revision of the newest change that can be seen.
+    /// Returns the latest revision that is visible to readers.
     pub fn revision(&self) -> Revision {
         self.inner.cache.revision()
     }
 
-    /// Waits until [`revision`](Self::revision) is this one or a later one.
+    /// Waits until [`revision`](Self::revision) is at least the given revision.
     pub async fn reached(&self, revision: Revision) {
         self.inner.cache.reached(revision).await;
     }
@@ -136,7 +136,7 @@ impl Store {
         self.inner.cache.get(key)
     }
 
-    /// The objects of a scope that `filter` takes. Fails when `query.at` is further back than the store remembers.
+    /// Lists the objects in `scope` that match `filter`. Fails if `query.at` is older than the retained history.
     pub fn list(
         &self,
         scope: &Scope,
@@ -146,14 +146,14 @@ impl Store {
         self.inner.cache.list(scope, query, filter)
     }
 
-    /// Makes all writes or none. When this returns they are on disk and every read sees them. Revisions rise from one
-    /// transaction to the next, and do not fall within one: an engine gives each write a revision of its own, or one
-    /// to all of them. Of a deletion, the last state is returned at the deletion's revision. When the future is dropped the writes may still be made.
+    /// Commits the writes atomically. On return they are durable and visible to all reads. Revisions rise between transactions
+    /// and never decrease within one: an engine assigns either one revision per write or one to all. A deletion returns the last
+    /// state at the deletion's revision. If the future is dropped, the writes may still be committed.
     pub async fn commit(&self, writes: Vec<Write>) -> Result<Vec<Arc<Object>>, CommitError> {
         self.commit_as(None, writes).await
     }
 
-    /// The same, by one who acts for all: nothing is made when somebody else leads by then.
+    /// Commits like [`commit`](Self::commit). With a `leader` fence, nothing is written if that leadership has ended.
     pub async fn commit_as(
         &self,
         leader: Option<&Fence>,
@@ -185,14 +185,13 @@ impl Store {
         }
     }
 
-    /// Replaces the body of an object in memory: every reader and watcher sees it at once, its revision stays, and it
-    /// is on disk by the next checkpoint. A durable write that was prepared before replaces it like any other state.
+    /// Performs a volatile write: replaces an object's body in memory and keeps its revision. This process's readers and watchers
+    /// see it at once; the next checkpoint flushes it (not on etcd). A durable write prepared earlier still overwrites it.
     pub fn renew(&self, key: &Key, body: Body) -> Result<Arc<Object>, CommitError> {
         self.renew_if(key, None, body)
     }
 
-    /// The same, only if the object still is the one that the new body was made from: neither another renewal nor a
-    /// durable write came in between.
+    /// Renews like [`renew`](Self::renew), but returns a conflict if another renewal or a durable write has replaced `from`.
     pub fn renew_from(&self, from: &Arc<Object>, body: Body) -> Result<Arc<Object>, CommitError> {
         self.renew_if(&from.key, Some(from), body)
     }
@@ -209,7 +208,7 @@ impl Store {
         self.inner.cache.renew(key, from, body)
     }
 
-    /// Every change in a scope after a revision. One that is not reached yet gives silence until then.
+    /// Watches all changes in `scope` after a revision. A watch from a future revision yields nothing until that is reached.
     pub fn watch(&self, scope: &Scope, after: Revision) -> Result<Watch, Expired> {
         let cache = &self.inner.cache;
         let (queue, past) = cache.subscribe(scope, after)?;
@@ -222,7 +221,7 @@ impl Store {
         ))
     }
 
-    /// A scope as it is, and every change from there on.
+    /// Lists `scope` and starts a watch at the revision of that list, atomically.
     pub fn list_and_watch(&self, scope: &Scope) -> (Listing, Watch) {
         let cache = &self.inner.cache;
         let (listing, queue) = cache.list_and_subscribe(scope);
@@ -231,7 +230,7 @@ impl Store {
         (listing, watch)
     }
 
-    /// A small blob that was kept under a name: what a controller remembers beside objects.
+    /// Returns a state blob: a small named value that a controller persists outside of API objects.
     pub fn state(&self, name: &str) -> Option<Bytes> {
         self.inner.cache.blob(&Blob::State(name.into()))
     }
@@ -244,17 +243,17 @@ impl Store {
         &*self.inner.engine
     }
 
-    /// Puts volatile objects on disk, where the engine keeps them.
+    /// Flushes volatile objects to disk, if the engine persists them.
     pub(crate) async fn checkpoint(&self) -> Result<(), EngineError> {
         self.inner.checkpoint().await
     }
 
-    /// Keeps a small blob. It is on disk when this returns, and has no revision.
+    /// Stores a state blob. The blob is durable on return and has no revision.
     pub async fn set_state(&self, name: &str, value: Bytes) -> Result<(), CommitError> {
         self.set_state_as(None, name, value).await
     }
 
-    /// The same, by one who acts for all: nothing is kept when somebody else leads by then.
+    /// Stores a blob like [`set_state`](Self::set_state). With a `leader` fence, nothing is written if that leadership has ended.
     pub async fn set_state_as(
         &self,
         leader: Option<&Fence>,
@@ -265,8 +264,8 @@ impl Store {
         self.set_blob(name, value, leader.cloned()).await
     }
 
-    /// Keeps a small blob unless there is one of that name, and returns the one that stands: of several processes that
-    /// begin on an empty store, one decides.
+    /// Stores a state blob if absent, and returns the stored value. When several replicas start on an empty store, the first
+    /// writer wins.
     pub async fn settle_state(&self, name: &str, value: Bytes) -> Result<Bytes, CommitError> {
         if let Some(standing) = self.state(name) {
             return Ok(standing);
@@ -279,12 +278,12 @@ impl Store {
         Ok(settled)
     }
 
-    /// Tells the other processes that share the store something, for as long as this one is heard of.
+    /// Broadcasts a named value to all replicas that share the store. The value is deleted when this replica's lease expires.
     pub async fn post(&self, name: &str, notice: Bytes) -> Result<(), CommitError> {
         self.set_blob(Blob::Notice(name.into()), notice, None).await
     }
 
-    /// What the processes that share the store tell one another, by name.
+    /// Returns the current broadcasts of all replicas, by name. See [`post`](Self::post).
     pub fn notices(&self) -> Vec<(Arc<str>, Bytes)> {
         self.inner.cache.notices()
     }
@@ -303,30 +302,30 @@ impl Store {
         Ok(())
     }
 
-    /// Whether other processes may use the same store at the same time.
+    /// Returns whether other processes can use this store concurrently, which is the case on etcd.
     pub fn is_shared(&self) -> bool {
         self.inner.engine.is_shared()
     }
 
-    /// Waits until this process leads those that share the store; at once, where nobody can share it. `name` is what the
-    /// others are shown.
+    /// Runs leader election and waits until this process wins. Returns immediately if the store is not shared. `name` is the
+    /// identity that other replicas see.
     pub async fn campaign(&self, name: &str) -> Leadership {
         self.inner.engine.campaign(name).await
     }
 
-    /// Writes everything, as it stands at one revision, to a new file, while the store serves. The file appears under
-    /// its name when it is complete.
+    /// Writes a consistent online backup to a new file and returns its revision. The file appears under its final name only when
+    /// it is complete.
     pub async fn backup(&self, to: &Path) -> Result<Revision, EngineError> {
         self.inner.checkpoint().await?;
         self.inner.engine.backup(to.to_owned()).await
     }
 
-    /// Lets the engine forget what nobody can ask this store for any more. It is done from time to time anyway.
+    /// Lets the engine discard history that this store cannot serve anyway. The maintenance task also does this periodically.
     pub fn compact(&self) {
         self.inner.engine.compact(self.inner.cache.floor());
     }
 
-    /// Ends all watches, finishes the writes that wait, puts volatile objects on disk and lets go of the files.
+    /// Ends all watches, completes pending writes, flushes volatile objects and releases the files.
     pub async fn close(&self) -> Result<(), EngineError> {
         self.inner.cache.close();
         drop(self.inner.upkeep.lock().take());
@@ -338,24 +337,24 @@ impl Store {
         }
     }
 
-    /// Why no write can be made at present: for readiness. It passes by itself, once the disk or etcd is well again.
+    /// Returns why writes currently fail, for readiness checks. The failure clears itself when the disk or etcd recovers.
     pub fn failure(&self) -> Option<String> {
         self.inner.engine.failure().map(|error| error.to_string())
     }
 
-    /// Waits until no write can ever be made again, and says why: the process has to end, so that it is started anew.
+    /// Waits until the store has failed permanently and returns the cause. The process must then exit, so that it is restarted.
     pub async fn ended(&self) -> EngineError {
         self.inner.engine.ended().await
     }
 
-    /// Waits until reads show what was acknowledged before this call, by whichever process: at once, where no other uses the
-    /// same store. Without it reads are what this process has been told so far.
+    /// Waits until reads reflect every write that any replica acknowledged before this call (a read barrier). Returns immediately
+    /// if the store is not shared. Without the barrier, reads reflect only what this replica's watch has received.
     pub async fn catch_up(&self) -> Result<(), CommitError> {
         Ok(self.inner.engine.confirm().await?)
     }
 
-    /// For how long etcd has not answered. It is asked every second, so that more than a few seconds are a fault. Zero for a
-    /// store that is nobody else's.
+    /// Returns the time since etcd last responded. The lease is renewed every second, so more than a few seconds mean an outage.
+    /// Returns zero if the store is not shared.
     pub fn silence(&self) -> Duration {
         self.inner.engine.silence()
     }
@@ -383,7 +382,7 @@ impl Store {
 }
 
 impl Inner {
-    /// Puts what was renewed on disk.
+    /// Flushes renewed objects to disk.
     async fn checkpoint(&self) -> Result<(), EngineError> {
         let renewed = self.cache.take_renewed();
         if renewed.is_empty() {
@@ -392,14 +391,14 @@ impl Inner {
         let keys: Vec<_> = renewed.iter().map(|object| object.key.clone()).collect();
         let result = self.engine.checkpoint(renewed).await;
         if result.is_err() {
-            // They are still to be put on disk: the next checkpoint tries again.
+            // Mark the objects dirty again, so that the next checkpoint retries them.
             self.cache.give_back_renewed(keys);
         }
         result
     }
 }
 
-/// What is done from time to time, for as long as the store is there.
+/// Compacts and checkpoints at every interval until the store is dropped.
 async fn upkeep(store: Weak<Inner>, interval: Duration) {
     let mut ticks = tokio::time::interval_at(Instant::now() + interval, interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -410,14 +409,16 @@ async fn upkeep(store: Weak<Inner>, interval: Duration) {
         };
         store.engine.compact(store.cache.floor());
         if let Err(error) = store.checkpoint().await {
-            tracing::warn!(%error, "volatile objects could not be put on disk");
+            tracing::warn!(%error, "failed to flush volatile objects to disk; retrying at the next checkpoint");
         }
     }
 }
 
-/// A fault of the caller: nothing that a client sends leads here.
+/// Returns the error for a body with a bad `version_at`. This is a bug in the caller; no client input can cause it.
 fn unsound(key: &Key) -> CommitError {
-    CommitError::Unavailable(format!("the body of {key:?} has no place for its revision"))
+    CommitError::Unavailable(format!(
+        "internal error: the body of {key:?} has an invalid resourceVersion offset"
+    ))
 }
 
 fn written_twice(writes: &[Write]) -> Option<&Key> {

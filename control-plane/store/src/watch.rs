@@ -1,4 +1,4 @@
-//! Events and subscriptions.
+//! Watches and watch events.
 
 use std::{
     fmt,
@@ -12,7 +12,7 @@ use crate::{
     cache::{Cache, queue::Queue},
 };
 
-/// What happened to an object.
+/// The type of a watch event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EventKind {
     Added,
@@ -20,33 +20,33 @@ pub enum EventKind {
     Deleted,
 }
 
-/// One change. Of a deletion, `object` is the last state with the revision of the deletion.
+/// One change to an object. For a deletion, `object` is the last state with the revision of the deletion.
 #[derive(Clone, Debug)]
 pub struct Event {
     pub kind: EventKind,
     pub object: Arc<Object>,
-    /// The state before, where it is known. It is not known of changes that a watch is told of because it starts far
-    /// back: before this process started, or before the ring of recent events. Of such changes there is one for each
-    /// object, the last; its kind is what it is for one who knows the state at the start of the watch.
+    /// The state before the change, if known. It is unknown in events replayed to a watch that starts before the ring buffer of
+    /// recent events, or before this process started. That replay has only the last change of each object, and `kind` is relative
+    /// to the state at the watch's start revision.
     pub previous: Option<Arc<Object>>,
-    /// `object.revision`, save for volatile writes, which leave the revision as it was.
+    /// Equal to `object.revision`. A volatile write does not advance it.
     pub revision: Revision,
 }
 
-/// The watcher took its events too slowly, and some are lost. Whoever watches lists anew.
+/// The watcher's queue overflowed and events were dropped. The client must relist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the watcher is too slow: events are lost")]
+#[error("the watcher is too slow and events were dropped")]
 pub struct Lagged;
 
-/// A subscription. Dropping it ends it.
+/// A subscription to changes. Dropping it unsubscribes.
 pub struct Watch {
     cache: Arc<Cache>,
     queue: Arc<Queue>,
     scope: Scope,
     after: Revision,
-    /// The revision of the last event that was taken from the queue.
+    /// The revision of the last event delivered from the queue.
     taken: Revision,
-    /// What had happened before the subscription.
+    /// The events between the start revision and the moment of subscription.
     past: std::vec::IntoIter<Arc<Event>>,
 }
 
@@ -68,13 +68,13 @@ impl Watch {
         }
     }
 
-    /// The next event, in the order of revisions. `None`: the store is closed, or the watcher was told that it
-    /// [`Lagged`]. Nothing is lost when the future is dropped.
+    /// Returns the next event in revision order, or `None` after the store was closed or [`Lagged`] was returned. This method is
+    /// cancel-safe.
     pub async fn next(&mut self) -> Option<Result<Event, Lagged>> {
         poll_fn(|cx| self.poll_next(cx)).await
     }
 
-    /// See [`next`](Self::next).
+    /// Polls for the [`next`](Self::next) event.
     pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Event, Lagged>>> {
         if let Some(event) = self.past.next() {
             if self.past.len() == 0 {
@@ -89,10 +89,10 @@ impl Watch {
         polled.map(|event| event.map(|event| event.map(Arc::unwrap_or_clone)))
     }
 
-    /// How far this watch has come, for bookmarks: every event up to this revision was taken. `None` while events
-    /// wait, and before a start in the future.
+    /// Returns the revision for a bookmark: every event up to it has been delivered. Returns `None` while events are queued, and
+    /// while the start revision is still in the future.
     pub fn progress(&self) -> Option<Revision> {
-        // Read before the look at the queue: events are in the queues before the revision is told.
+        // Read the revision before checking the queue, because events are queued before their revision is published.
         let published = self.cache.revision().max(self.taken);
         let drained = self.past.len() == 0 && self.queue.is_drained();
         (drained && published >= self.after).then_some(published)

@@ -4,23 +4,23 @@ use std::sync::Arc;
 
 use crate::{Body, Key, Object, Revision};
 
-/// What must hold of an object when the write is made.
+/// The condition that an object must meet for a write to apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Precondition {
-    /// There is no such object.
+    /// The object does not exist.
     Absent,
-    /// The object stands at this revision.
+    /// The object exists and has this revision.
     At(Revision),
 }
 
-/// What is to become of it.
+/// The operation that a write performs.
 #[derive(Clone, Debug)]
 pub enum Change {
     Put(Body),
     Delete,
 }
 
-/// One write of a transaction. A transaction writes each key at most once; a key that comes twice is a conflict.
+/// One write in a transaction. Writing the same key twice in one transaction is a conflict.
 #[derive(Clone, Debug)]
 pub struct Write {
     pub key: Key,
@@ -29,8 +29,8 @@ pub struct Write {
 }
 
 impl Write {
-    /// Whether this may be done to an object that stands at `head`, or is not there. What is not there cannot be
-    /// deleted.
+    /// Returns whether the precondition holds for the object's current revision (`None` if it does not exist). Deleting a missing
+    /// object never succeeds.
     pub(crate) fn may_follow(&self, head: Option<Revision>) -> bool {
         match (self.precondition, &self.change) {
             (Precondition::Absent, Change::Delete) => false,
@@ -39,7 +39,7 @@ impl Write {
         }
     }
 
-    /// Whether there is a state that this may be done to.
+    /// Returns whether any state can satisfy the precondition.
     #[cfg(feature = "etcd")]
     pub(crate) fn may_be_made(&self) -> bool {
         !matches!(
@@ -63,22 +63,22 @@ impl Write {
     }
 }
 
-/// Why a transaction was not made. Nothing of it was.
+/// The reason why a transaction failed. A transaction is never applied partially.
 #[derive(Debug, thiserror::Error)]
 pub enum CommitError {
-    /// A precondition did not hold; `current` is what stands there.
+    /// A precondition failed. `current` is the stored object, if any.
     #[error("precondition failed for {key:?}")]
     Conflict {
         key: Key,
         current: Option<Arc<Object>>,
     },
-    /// More writes are waiting than the store lets wait.
-    #[error("too many writes are waiting")]
+    /// The write queue is full.
+    #[error("too many pending writes")]
     Busy,
-    /// The transaction is larger than the engine takes, and will be so when it is tried again.
+    /// The transaction exceeds the engine's size limit, so a retry fails too.
     #[error("the object is too large to be stored: {0}")]
     TooLarge(String),
-    /// The store is closing, or its engine failed; whether the transaction was made is not known to the caller.
+    /// The store is closing or its engine failed. The transaction may or may not have been committed.
     #[error("the store is not available: {0}")]
     Unavailable(String),
 }

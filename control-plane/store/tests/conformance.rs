@@ -1,5 +1,5 @@
-//! The conformance suite: reads, writes, watches and what outlives a restart, the same on every engine. `model` is its
-//! other half: random operations against an in-memory model.
+//! The engine conformance suite: reads, writes, watches and persistence must behave the same on every engine. `model` complements
+//! it with random operations that are checked against an in-memory model.
 
 use evenkeel_store::{
     CommitError, EventKind, Key, Lagged, ListQuery, Precondition, Resource, Revision, Scope, Store,
@@ -25,7 +25,7 @@ async fn a_write_has_its_revision_in_its_bytes_and_is_seen_at_once() {
         assert!(store.revision() > Revision(1), "{engine}");
         let a = key("default", "a");
         let written = store.commit(vec![create(&a, "1")]).await.expect("created");
-        let read = store.get(&a).expect("there");
+        let read = store.get(&a).expect("the object exists");
         assert_eq!(read.json, written[0].json, "{engine}");
         let json: serde_json::Value = serde_json::from_slice(&read.json).expect("JSON");
         assert_eq!(
@@ -36,7 +36,10 @@ async fn a_write_has_its_revision_in_its_bytes_and_is_seen_at_once() {
         assert_eq!(read.created, read.revision, "{engine}");
         let second = commit_one(&store, update(&a, read.revision, "2")).await;
         assert!(second > read.revision, "{engine}");
-        assert_eq!(store.get(&a).expect("there").created, read.created);
+        assert_eq!(
+            store.get(&a).expect("the object exists").created,
+            read.created
+        );
     }
 }
 
@@ -47,19 +50,27 @@ async fn preconditions_hold_or_nothing_is_written() {
         let at = created(&store, &a, "1").await;
         let before = store.revision();
         let refused = [
-            ("create what is there", vec![create(&a, "2")], &a),
+            ("create of an existing object", vec![create(&a, "2")], &a),
             (
-                "update of an old state",
+                "update with a stale revision",
                 vec![update(&a, Revision(at.0 - 1), "2")],
                 &a,
             ),
             (
-                "update of nothing",
+                "update of a missing object",
                 vec![update(&missing, at, "2")],
                 &missing,
             ),
-            ("deletion of nothing", vec![delete(&missing, at)], &missing),
-            ("second of two", vec![create(&b, "1"), create(&a, "2")], &a),
+            (
+                "delete of a missing object",
+                vec![delete(&missing, at)],
+                &missing,
+            ),
+            (
+                "the second of two writes conflicts",
+                vec![create(&b, "1"), create(&a, "2")],
+                &a,
+            ),
             ("one key twice", vec![create(&b, "1"), create(&b, "2")], &b),
         ];
         for (name, writes, culprit) in refused {
@@ -118,13 +129,13 @@ async fn lists_are_ordered_by_path_bytes_scoped_and_paged() {
         let unspaced = |name| Scope::object(&Key::new(Resource::new("", "podsx"), None, name));
         let table: [(&str, &Scope, ListQuery, &[&str]); 14] = [
             (
-                "of no namespace",
+                "cluster-scoped",
                 &unspaced("x"),
                 ListQuery::default(),
                 &["x"],
             ),
-            ("behind that", &unspaced("x"), after("x"), &[]),
-            ("not there", &unspaced("w"), ListQuery::default(), &[]),
+            ("after it", &unspaced("x"), after("x"), &[]),
+            ("missing", &unspaced("w"), ListQuery::default(), &[]),
             (
                 "all",
                 &scope,
@@ -147,7 +158,7 @@ async fn lists_are_ordered_by_path_bytes_scoped_and_paged() {
             ),
             ("after", &scope, after("a/x"), &["a/y", "b/x", "c/x"]),
             (
-                "after what is not there",
+                "after a missing object",
                 &scope,
                 after("a/xx"),
                 &["a/y", "b/x", "c/x"],
@@ -159,7 +170,7 @@ async fn lists_are_ordered_by_path_bytes_scoped_and_paged() {
                 &["b/x"],
             ),
             ("after, in the namespace", &of("a"), after("a/x"), &["a/y"]),
-            ("after, behind the namespace", &of("a"), after("b/x"), &[]),
+            ("after, past the namespace", &of("a"), after("b/x"), &[]),
             (
                 "after the object",
                 &Scope::object(&key("a", "y")),
@@ -211,7 +222,9 @@ async fn a_list_at_an_older_revision_is_what_was_there() {
             at: Some(at),
             ..ListQuery::default()
         };
-        let then = store.list(&all(), &query, &|_| true).expect("remembered");
+        let then = store
+            .list(&all(), &query, &|_| true)
+            .expect("the revision is retained");
         let seen: Vec<_> = then
             .objects
             .iter()
@@ -268,7 +281,7 @@ async fn watches_hear_what_concerns_them_in_order() {
         drop((everything, namespace, object, named));
         assert_eq!(store.statistics().watchers, 1, "{engine}");
 
-        // One that starts in the past hears the same.
+        // A watch from an earlier revision replays the same events.
         let mut late = store.watch(&all(), a1).expect("a watch");
         assert_eq!(late.progress(), None, "{engine}");
         for text in &of_all[1..] {
@@ -312,14 +325,14 @@ async fn a_renewal_is_seen_by_all_and_changes_no_revision() {
             let event = next(&mut watch).await;
             assert_eq!(told(&event), format!("Modified karmada-cluster/m1 {n}"));
             assert_eq!(event.revision, at, "{engine}");
-            let previous = event.previous.expect("known");
+            let previous = event.previous.expect("a previous state");
             assert_eq!(value(&previous.json), (n - 1).to_string(), "{engine}");
         }
         assert_eq!(store.revision(), at, "{engine}");
         assert_eq!(store.statistics().commits, commits, "{engine}");
         assert_eq!(other.progress(), Some(at), "{engine}");
 
-        // A durable write, and a deletion, go on from the renewed state.
+        // A durable write, here a deletion, sees the renewed state.
         let deleted = store
             .commit(vec![delete(&lease, at)])
             .await
@@ -337,7 +350,7 @@ async fn a_renewal_made_from_an_older_state_is_refused() {
     for (engine, Opened { store, home: _home }) in engines(options()).await {
         let lease = lease("m1");
         let at = created(&store, &lease, "0").await;
-        let first = store.get(&lease).expect("there");
+        let first = store.get(&lease).expect("the object exists");
         let second = store
             .renew_from(&first, body("m1", "1"))
             .expect("nothing came in between");
@@ -353,7 +366,7 @@ async fn a_renewal_made_from_an_older_state_is_refused() {
             store.renew_from(&second, body("m1", "4")).is_err(),
             "{engine}: a durable write came in between"
         );
-        let stands = store.get(&lease).expect("there");
+        let stands = store.get(&lease).expect("the object exists");
         assert_eq!(value(&stands.json), "3", "{engine}");
     }
 }
@@ -398,17 +411,17 @@ async fn what_the_ring_forgot_is_expired_for_lists_and_one_event_each_for_watche
         assert_eq!(
             store
                 .list(&all(), &query, &|_| true)
-                .expect_err("forgotten")
+                .expect_err("the revision has expired")
                 .requested,
             born
         );
-        // Neither was there at the start; only one is there now.
+        // Neither object existed at `start`, and only one exists now.
         let mut watch = store.watch(&all(), start).expect("a watch");
         let event = next(&mut watch).await;
         assert_eq!(told(&event), "Added n/kept 5");
         assert!(event.previous.is_none(), "{engine}");
         assert_eq!(watch.progress(), Some(store.revision()));
-        // Both were there at `born`.
+        // Both objects existed when the second one was created.
         let mut watch = store.watch(&all(), born).expect("a watch");
         assert_eq!(told(&next(&mut watch).await), "Modified n/kept 5");
         assert_eq!(next(&mut watch).await.kind, EventKind::Deleted);
@@ -419,7 +432,7 @@ async fn what_the_ring_forgot_is_expired_for_lists_and_one_event_each_for_watche
         }
         let expired = store
             .watch(&all(), born)
-            .expect_err("deletions are forgotten");
+            .expect_err("the deletions are discarded");
         assert_eq!(expired.requested, born);
         assert!(expired.oldest > born);
         assert!(store.watch(&all(), expired.oldest).is_ok());
@@ -447,7 +460,13 @@ async fn reached_waits_for_a_revision() {
 #[tokio::test]
 async fn an_empty_transaction_is_no_write() {
     for (engine, Opened { store, home: _home }) in engines(options()).await {
-        assert!(store.commit(Vec::new()).await.expect("nothing").is_empty());
+        assert!(
+            store
+                .commit(Vec::new())
+                .await
+                .expect("an empty commit")
+                .is_empty()
+        );
         assert_eq!(store.statistics().writes, 0, "{engine}");
     }
 }
@@ -469,7 +488,7 @@ async fn writes_of_one_transaction_are_seen_together_and_in_order() {
         for text in ["Added n/a 1", "Added n/b 1"] {
             assert_eq!(told(&next(&mut watch).await), text, "{engine}");
         }
-        // Where each has a revision of its own, one who stopped between the two resumes with the second.
+        // If each write has its own revision, a watch that resumes between them receives the second.
         let mut watch = store.watch(&all(), first).expect("a watch");
         if first < second {
             assert_eq!(told(&next(&mut watch).await), "Added n/b 1", "{engine}");
@@ -498,21 +517,21 @@ async fn what_was_written_is_there_when_the_store_is_opened_again() {
         store
             .set_state("heard", bytes::Bytes::from_static(b"then"))
             .await
-            .expect("kept");
+            .expect("stored");
         let cluster_scoped = Key::new(Resource::new("core.example.com", "things"), None, "c");
         created(&store, &cluster_scoped, "3").await;
         commit_one(&store, delete(&b, b1)).await;
-        let before = store.get(&a).expect("there");
+        let before = store.get(&a).expect("the object exists");
         let newest = store.revision();
         store.close().await.expect("closed");
 
         let store = home.open(options()).await;
         assert!(store.revision() >= newest, "{engine}");
-        let object = store.get(&a).expect("there");
+        let object = store.get(&a).expect("the object exists");
         assert_eq!((object.revision, object.created), (a2, a1), "{engine}");
         assert_eq!(object.json, before.json, "{engine}");
         assert!(store.get(&b).is_none(), "{engine}");
-        let object = store.get(&cluster_scoped).expect("there");
+        let object = store.get(&cluster_scoped).expect("the object exists");
         assert_eq!(value(&object.json), "3", "{engine}");
         assert_eq!(
             store.state("heard").as_deref(),
@@ -538,7 +557,7 @@ async fn many_writers_of_one_object_lose_no_write() {
             tokio::spawn(async move {
                 let mut written = 0;
                 while written < WRITES {
-                    let object = store.get(&counter).expect("there");
+                    let object = store.get(&counter).expect("the object exists");
                     let count: u64 = value(&object.json).parse().expect("a number");
                     let next = update(&counter, object.revision, &(count + 1).to_string());
                     match store.commit(vec![next]).await {

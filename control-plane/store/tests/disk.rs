@@ -1,4 +1,4 @@
-//! What outlives a process: reopening, damage, backups, checkpoints.
+//! Durability of the embedded engine: reopening, corruption, backups and checkpoints.
 
 use std::{path::Path, time::Duration};
 
@@ -16,7 +16,7 @@ async fn open(dir: &Path) -> Store {
     Store::open(dir, options()).await.expect("a store")
 }
 
-/// The store as a crash at this moment would leave it.
+/// Simulates a crash by opening a copy of the live store file.
 async fn crashed(dir: &Path) -> (tempfile::TempDir, Store) {
     let copy = tempfile::tempdir().expect("a directory");
     std::fs::copy(dir.join(FILE), copy.path().join(FILE)).expect("a copy");
@@ -35,13 +35,13 @@ async fn what_was_acknowledged_is_there_after_a_crash() {
     store
         .set_state("heard", Bytes::from_static(b"then"))
         .await
-        .expect("kept");
+        .expect("stored");
     let newest = commit_one(&store, delete(&b, b1)).await;
 
     let (_copy, after) = crashed(dir.path()).await;
-    let object = after.get(&a).expect("there");
+    let object = after.get(&a).expect("it exists");
     assert_eq!((object.revision, object.created), (a2, a1));
-    assert_eq!(object.json, store.get(&a).expect("there").json);
+    assert_eq!(object.json, store.get(&a).expect("it exists").json);
     assert!(after.get(&b).is_none());
     assert_eq!(after.state("heard").as_deref(), Some(&b"then"[..]));
     assert_eq!(
@@ -114,8 +114,11 @@ async fn deletions_are_forgotten_on_disk_too_and_then_old_watches_expire() {
         let at = created(&store, &key, "1").await;
         commit_one(&store, delete(&key, at)).await;
     }
-    let oldest = store.watch(&all(), start).expect_err("forgotten").oldest;
-    // The next upkeep tells the engine; the next write after it forgets.
+    let oldest = store
+        .watch(&all(), start)
+        .expect_err("the revision has expired")
+        .oldest;
+    // The next maintenance tick passes the floor to the engine, and the write after that discards the deletions.
     let mut at = created(&store, &key("n", "x"), "0").await;
     tokio::time::timeout(Duration::from_secs(10), async {
         loop {
@@ -128,7 +131,7 @@ async fn deletions_are_forgotten_on_disk_too_and_then_old_watches_expire() {
         }
     })
     .await
-    .expect("forgotten in time");
+    .expect("the deletions are discarded in time");
 }
 
 #[tokio::test]
@@ -172,7 +175,7 @@ async fn files_that_are_not_ours_are_refused_and_left_alone() {
         (
             "text",
             Box::new(replace(&[b'x'; 9000])),
-            "not a store of Evenkeel",
+            "not an Evenkeel store",
         ),
         (
             "another program's",
@@ -180,12 +183,12 @@ async fn files_that_are_not_ours_are_refused_and_left_alone() {
                 std::fs::remove_file(path).expect("removed");
                 redb_of_another(path);
             }),
-            "a database of another program",
+            "the database belongs to another program",
         ),
         (
             "newer",
             Box::new(newer),
-            "has format 7, and this version knows format 1",
+            "has format 7, but this version supports format 1",
         ),
     ];
     for (name, spoil, expected) in table {
@@ -193,19 +196,19 @@ async fn files_that_are_not_ours_are_refused_and_left_alone() {
         open(dir.path()).await.close().await.expect("closed");
         let path = dir.path().join(FILE);
         spoil(&path);
-        let before = std::fs::read(&path).expect("there");
+        let before = std::fs::read(&path).expect("it exists");
         let refused = Store::open(dir.path(), options()).await.expect_err(name);
         let text = refused.to_string();
         assert!(text.contains(expected), "{name}: {text}");
         assert!(text.contains(&path.display().to_string()), "{name}: {text}");
         assert!(
-            std::fs::read(&path).expect("there") == before,
+            std::fs::read(&path).expect("it exists") == before,
             "{name}: the file was changed"
         );
     }
 }
 
-/// Wherever a file is cut off or altered, it is refused, or everything that was acknowledged is still there.
+/// A file that is truncated or corrupted at any offset must either be rejected or still contain every acknowledged write.
 #[tokio::test]
 async fn torn_and_altered_files_are_refused_or_whole() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -255,7 +258,7 @@ async fn a_directory_that_cannot_be_written_is_told() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("file");
     std::fs::write(&file, "").expect("written");
-    // A file where the directory should be: this holds for root too, whom permissions do not stop.
+    // Put a file where the directory should be. Unlike missing permissions, this also fails for root.
     let refused = Store::open(&file.join("data"), options())
         .await
         .expect_err("refused");
@@ -277,7 +280,7 @@ async fn a_backup_is_made_while_serving_and_restored_ahead() {
     store
         .set_state("s", Bytes::from_static(b"kept"))
         .await
-        .expect("kept");
+        .expect("stored");
     let writer = tokio::spawn({
         let store = store.clone();
         async move {
@@ -289,11 +292,14 @@ async fn a_backup_is_made_while_serving_and_restored_ahead() {
     let backup = dir.path().join("backup");
     let at = store.backup(&backup).await.expect("a backup");
     writer.await.expect("written");
-    let taken = store.backup(&backup).await.expect_err("is there");
-    assert!(taken.to_string().contains("exists already"), "{taken}");
+    let taken = store
+        .backup(&backup)
+        .await
+        .expect_err("the backup file exists");
+    assert!(taken.to_string().contains("already exists"), "{taken}");
     let lost = store.revision();
 
-    // What an interrupted restore left is no store, and no hindrance to the next one.
+    // The leftover of an interrupted restore must not open as a store, and must not block the next restore.
     let target = dir.path().join("restored");
     std::fs::create_dir(&target).expect("made");
     std::fs::write(target.join("store.redb.restoring"), "half").expect("written");
@@ -307,7 +313,10 @@ async fn a_backup_is_made_while_serving_and_restored_ahead() {
     let after = open(&target).await;
     assert_eq!(after.revision(), restored.revision);
     assert_eq!(after.statistics().objects as u64, restored.objects);
-    assert_eq!(value(&after.get(&lease).expect("there").json), "renewed");
+    assert_eq!(
+        value(&after.get(&lease).expect("it exists").json),
+        "renewed"
+    );
     assert_eq!(after.state("s").as_deref(), Some(&b"kept"[..]));
     let later = Scope::namespace(pods(), "later");
     let there = after
@@ -316,12 +325,12 @@ async fn a_backup_is_made_while_serving_and_restored_ahead() {
     assert_eq!(
         there.objects.len() as u64,
         restored.objects - 1101,
-        "the backup holds one state"
+        "the backup is a consistent snapshot"
     );
     for revision in [at, lost] {
         assert!(
             after.watch(&all(), revision).is_err(),
-            "{revision} is of another history"
+            "revision {revision} predates the restore and must be expired"
         );
     }
     let written = created(&after, &key("n", "new"), "1").await;
@@ -338,7 +347,7 @@ async fn a_damaged_backup_leaves_the_directory_empty() {
     let backup = dir.path().join("backup");
     store.backup(&backup).await.expect("a backup");
     let mut bytes = std::fs::read(&backup).expect("read");
-    // In the middle of some object's text.
+    // Corrupt a byte inside an object's value.
     let at = bytes
         .windows(100)
         .position(|window| window.iter().all(|byte| *byte == b'x'))
@@ -362,7 +371,7 @@ fn paused_options() -> StoreOptions {
 #[tokio::test(start_paused = true)]
 async fn renewals_are_checkpointed_in_chunks_and_only_at_their_time() {
     let dir = tempfile::tempdir().expect("a directory");
-    // The clock goes on by itself while the writer works, so the only sure time is that since the opening.
+    // The paused clock auto-advances while the writer thread works, so only the time since opening is reliable.
     let opened = tokio::time::Instant::now();
     let store = Store::open(dir.path(), paused_options())
         .await
@@ -386,17 +395,17 @@ async fn renewals_are_checkpointed_in_chunks_and_only_at_their_time() {
         "no renewal waits for the disk"
     );
 
-    // Each write that waits is in the next commit, and takes one chunk along.
+    // Each pending write joins the next commit, which also flushes one checkpoint chunk.
     let mut commits = 0;
     while store.statistics().checkpointed < 1200 {
-        store.set_state("tick", Bytes::new()).await.expect("kept");
+        store.set_state("tick", Bytes::new()).await.expect("stored");
         tokio::time::sleep(Duration::from_secs(1)).await;
         commits += 1;
-        assert!(commits < 100, "the checkpoint does not come");
+        assert!(commits < 100, "the checkpoint did not complete");
     }
     assert!(opened.elapsed() >= Duration::from_secs(30));
     let statistics = store.statistics();
-    assert_eq!(statistics.checkpointed, 1200, "each object once");
+    assert_eq!(statistics.checkpointed, 1200, "each object is flushed once");
     let more = statistics.commits - before.commits;
     assert!(
         (3..=commits + 3).contains(&more),
@@ -404,7 +413,7 @@ async fn renewals_are_checkpointed_in_chunks_and_only_at_their_time() {
     );
 
     let (_copy, after) = crashed(dir.path()).await;
-    assert_eq!(value(&after.get(&leases[7]).expect("there").json), "3");
+    assert_eq!(value(&after.get(&leases[7]).expect("it exists").json), "3");
     assert_eq!(after.revision(), store.revision());
 }
 
@@ -418,7 +427,7 @@ async fn closing_puts_renewals_on_disk() {
     store.close().await.expect("closed");
     assert!(store.renew(&lease, body("m1", "2")).is_err());
     let store = open(dir.path()).await;
-    let object = store.get(&lease).expect("there");
+    let object = store.get(&lease).expect("it exists");
     assert_eq!((value(&object.json).as_str(), object.revision), ("1", at));
 }
 
@@ -463,7 +472,7 @@ async fn more_than_may_wait_is_refused() {
         .filter(|result| matches!(result, Err(evenkeel_store::CommitError::Busy)))
         .count();
     let made = results.iter().filter(|result| result.is_ok()).count();
-    assert!(busy > 0 && made >= 4, "{busy} refused, {made} made");
+    assert!(busy > 0 && made >= 4, "{busy} rejected, {made} committed");
     assert_eq!(busy + made, 200);
     assert_eq!(store.statistics().objects, made);
     assert_eq!(store.statistics().pending_writes, 0);

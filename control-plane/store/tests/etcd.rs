@@ -1,5 +1,5 @@
-//! What only the engine on etcd does: several stores on one prefix, outages, changes that were compacted away unseen,
-//! users, bad options.
+//! Behaviour specific to the etcd engine: several replicas on one prefix, outages, compaction of unwatched revisions,
+//! authentication and invalid options.
 #![cfg(feature = "etcd")]
 
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::common::{
     *,
 };
 
-/// Waits until a store sees what another wrote.
+/// Waits until `store` has reached the revision of `with`.
 async fn caught_up(store: &Store, with: &Store) {
     tokio::time::timeout(Duration::from_secs(10), store.reached(with.revision()))
         .await
@@ -32,7 +32,7 @@ async fn stores_on_one_prefix_see_each_others_writes_and_refuse_what_is_stale() 
     let a1 = created(&one, &a, "1").await;
     assert_eq!(told(&next(&mut watch).await), "Added n/a 1");
     let a2 = commit_one(&two, update(&a, a1, "2")).await;
-    // Whoever was refused is told what stands there, even if it had not heard of it.
+    // A conflict reports the current object, even if this replica's watch had not delivered it yet.
     match one.commit(vec![update(&a, a1, "3")]).await {
         Err(CommitError::Conflict { key, current }) => {
             assert_eq!(key, a);
@@ -48,7 +48,7 @@ async fn stores_on_one_prefix_see_each_others_writes_and_refuse_what_is_stale() 
     assert!(
         elsewhere
             .list(&all(), &ListQuery::default(), &|_| true)
-            .expect("now")
+            .expect("a list at the current revision")
             .objects
             .is_empty()
     );
@@ -74,7 +74,10 @@ async fn a_renewal_writes_nothing_to_etcd() {
     assert_eq!(after, before + 1, "twenty renewals made no revision");
     store.close().await.expect("closed");
     let store = open(&etcd, &options()).await;
-    assert_eq!(value(&store.get(&lease).expect("there").json), "0");
+    assert_eq!(
+        value(&store.get(&lease).expect("the object exists").json),
+        "0"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -106,9 +109,12 @@ async fn changes_that_were_compacted_away_unseen_are_told_all_the_same() {
         far.commit(vec![create(&key("n", "x"), "1")]).await,
         Err(CommitError::Unavailable(_))
     ));
-    assert!(far.get(&gone).is_some(), "what is known is still told");
+    assert!(
+        far.get(&gone).is_some(),
+        "reads are still served from the cache"
+    );
     near.compact();
-    // The compaction is asked for in the background: a read at what was compacted tells when it is done.
+    // Compaction runs in the background. Poll until a read at the old revision fails as compacted.
     let probe = Etcdctl(address);
     probe.wait_until_compacted(seen.0).await;
     proxy.set_down(false);
@@ -119,7 +125,7 @@ async fn changes_that_were_compacted_away_unseen_are_told_all_the_same() {
     recovered(&far).await;
     let paths = |store: &Store| -> Vec<_> {
         let listing = store.list(&all(), &ListQuery::default(), &|_| true);
-        let objects = listing.expect("now").objects;
+        let objects = listing.expect("a list at the current revision").objects;
         objects
             .iter()
             .map(|object| (object.key.clone(), object.json.clone()))
@@ -128,7 +134,7 @@ async fn changes_that_were_compacted_away_unseen_are_told_all_the_same() {
     assert_eq!(paths(&far), paths(&near));
     assert!(
         far.watch(&all(), seen).is_err(),
-        "what came after is not known one by one"
+        "history before the relist is expired"
     );
     created(&far, &key("n", "after"), "1").await;
     assert_eq!(told(&next(&mut watch).await), "Added n/after 1");
@@ -157,7 +163,7 @@ impl Etcdctl {
     }
 }
 
-/// For what is expected to fail however often it is tried.
+/// Returns the options with a short deadline, for calls that are expected to fail on every retry.
 fn impatient(etcd: &EtcdOptions) -> EtcdOptions {
     EtcdOptions {
         deadline: Duration::from_secs(1),
@@ -165,7 +171,7 @@ fn impatient(etcd: &EtcdOptions) -> EtcdOptions {
     }
 }
 
-/// Regression: a control plane did not start when the member that it happened to ask first was down.
+/// A control plane must start even if the first etcd member that it contacts is down.
 #[tokio::test]
 async fn a_store_opens_at_the_first_try_while_some_members_are_down() {
     let address = shared();
@@ -173,7 +179,7 @@ async fn a_store_opens_at_the_first_try_while_some_members_are_down() {
     open(&etcd, &options()).await;
     etcd.endpoints
         .extend([free(), free()].map(|nobody| format!("http://{nobody}")));
-    // The first member is drawn by lot.
+    // The client picks its first endpoint at random.
     for _ in 0..10 {
         Store::open_etcd(&etcd, options()).await.expect("opened");
     }
@@ -197,7 +203,7 @@ async fn an_etcd_that_is_not_there_is_told_and_another_endpoint_is_used() {
         format!("http://{address}"),
         format!("http://{}", free()),
     ];
-    // It may begin with those that are not there; each is left after one failure.
+    // The client may start with a dead endpoint. It switches to the next one after a single failure.
     let store = open(&etcd, &options()).await;
     recovered(&store).await;
     created(&store, &key("n", "a"), "1").await;
@@ -222,7 +228,7 @@ async fn a_user_is_named_to_etcd_and_its_token_renewed() {
     etcd.login = Some(login("secret"));
     let store = open(&etcd, &options()).await;
     let at = created(&store, &key("n", "a"), "1").await;
-    // A change of users makes every token old.
+    // Changing the users invalidates every auth token.
     own.ctl(&["--user=root:secret", "user", "add", "other:secret"]);
     commit_one(&store, update(&key("n", "a"), at, "2")).await;
 }
@@ -239,7 +245,7 @@ async fn what_is_no_object_and_what_has_another_format_is_refused() {
     created(&store, &key("n", "c"), "1").await;
     assert!(
         store.get(&key("n", "b")).is_none(),
-        "left out while it serves"
+        "a running store ignores the invalid value"
     );
     store.close().await.expect("closed");
     let place_of_format = format!("/{}/format", etcd.prefix);
@@ -289,24 +295,27 @@ async fn a_full_etcd_refuses_writes_and_goes_on_reading() {
             Ok(objects) => at = objects[0].revision,
             Err(error) => break error,
         }
-        assert!(at.0 < 1_000, "a megabyte holds no thousand of them");
+        assert!(
+            at.0 < 1_000,
+            "the 1 MiB quota must be exceeded within 1,000 writes"
+        );
     };
     match refused {
         CommitError::Unavailable(why) => assert!(why.contains("space exceeded"), "{why}"),
         other => panic!("{other:?}"),
     }
-    assert_eq!(store.get(&a).expect("there").revision, at);
-    // Regression: where others had filled it, nothing could be read that was to be new.
+    assert_eq!(store.get(&a).expect("the object exists").revision, at);
+    // The read barrier must work when etcd is over its quota, also if another prefix filled it.
     for store in [&store, &reader, &reader] {
-        store.catch_up().await.expect("nothing is missing");
+        store.catch_up().await.expect("the read barrier succeeds");
     }
-    // Nor could a control plane be started.
+    // A control plane must also be able to start.
     let again = Store::open_etcd(&full, options()).await.expect("opened");
-    assert_eq!(again.get(&a).expect("there").revision, at);
-    again.catch_up().await.expect("nothing is missing");
+    assert_eq!(again.get(&a).expect("the object exists").revision, at);
+    again.catch_up().await.expect("the read barrier succeeds");
 }
 
-/// Regression: compaction went by time alone, and a busy fleet used up etcd's quota between two of them.
+/// Compaction must also trigger on bytes written, or a busy fleet exhausts etcd's quota between two timed compactions.
 #[tokio::test]
 async fn many_times_the_quota_can_be_written_before_compaction_is_due_by_time() {
     let own = Etcd::start_with("http", &["--quota-backend-bytes", "33554432"]);
@@ -329,7 +338,7 @@ async fn a_body_larger_than_etcd_takes_is_refused_and_nothing_else_is() {
     let store = open(&options_for(address), &options()).await;
     let a = key("n", "a");
     let at = created(&store, &a, "1").await;
-    // The first is what etcd refuses, the second what its gRPC does.
+    // etcd itself rejects the first size, and its gRPC layer rejects the second.
     for bytes in [1_800_000, 2 << 20] {
         match store.commit(vec![update(&a, at, &"x".repeat(bytes))]).await {
             Err(CommitError::TooLarge(why)) => assert!(why.contains("arge"), "{why}"),
@@ -340,7 +349,7 @@ async fn a_body_larger_than_etcd_takes_is_refused_and_nothing_else_is() {
     commit_one(&store, update(&a, at, "2")).await;
 }
 
-/// A certificate and its key, PEM.
+/// A certificate and its private key, in PEM.
 struct Signed {
     certificate: String,
     key: String,
@@ -368,7 +377,7 @@ async fn both_sides_show_certificates_and_refuse_strangers() {
     authority.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     let ca = authority
         .self_signed(&key_of_authority)
-        .expect("an authority")
+        .expect("a CA certificate")
         .pem();
     let issuer = rcgen::Issuer::new(authority, key_of_authority);
     let server = signed(&issuer, &["localhost", "127.0.0.1"]);
@@ -401,10 +410,7 @@ async fn both_sides_show_certificates_and_refuse_strangers() {
     nameless.identity = None;
     let mut trustless = etcd.clone();
     trustless.ca = Some(server.certificate.into_bytes());
-    for (what, etcd) in [
-        ("no certificate of ours", nameless),
-        ("another authority", trustless),
-    ] {
+    for (what, etcd) in [("no client certificate", nameless), ("wrong CA", trustless)] {
         assert!(
             Store::open_etcd(&impatient(&etcd), options())
                 .await
@@ -414,7 +420,7 @@ async fn both_sides_show_certificates_and_refuse_strangers() {
     }
 }
 
-/// Regression: what one process had been told is done was not there for a moment when it was asked for through another.
+/// A write that one replica acknowledged must be readable through another replica after a read barrier.
 #[tokio::test]
 async fn a_store_that_has_caught_up_shows_what_others_were_told_is_done() {
     let address = shared();
@@ -425,7 +431,7 @@ async fn a_store_that_has_caught_up_shows_what_others_were_told_is_done() {
         let key = key("n", &format!("k{number}"));
         created(&one, &key, "1").await;
         if number % 10 == 0 {
-            // Revisions that are somebody else's: no watch of ours tells of them.
+            // Create revisions under another prefix, which this store's watch never reports.
             created(&stranger, &key, "2").await;
         }
         let (first, second) = tokio::join!(two.catch_up(), two.catch_up());
@@ -434,7 +440,7 @@ async fn a_store_that_has_caught_up_shows_what_others_were_told_is_done() {
     }
 }
 
-/// Regression: the watch stayed with a member that was cut off for up to 15 s, and so long no write was acknowledged.
+/// The watch must leave a partitioned member quickly. Waiting for the keepalive would block all writes for up to 15 s.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_falls_silent_is_left_for_another_one() {
     let address = shared();
@@ -444,7 +450,7 @@ async fn a_member_that_falls_silent_is_left_for_another_one() {
     etcd.endpoints = endpoints.map(|at| format!("http://{at}")).collect();
     let store = open(&etcd, &options()).await;
     let leadership = store.campaign("me").await;
-    // The store uses one of the members. Only that one may fail: two failures in a row outlast the leader's lease.
+    // The store uses one of the members. Only that one may fail, because two failures in a row outlast the leader's lease.
     for (number, member) in members.iter().enumerate() {
         member.set_silent(true);
         let begun = tokio::time::Instant::now();

@@ -1,4 +1,4 @@
-//! kill -9 of a process that writes: what it acknowledged is there, and revisions go on.
+//! Crash test: after kill -9 of a writing process, acknowledged writes survive and revisions keep increasing.
 
 use std::{
     collections::HashMap,
@@ -16,12 +16,12 @@ const ROUND: &str = "EVENKEEL_STORE_KILL_ROUND";
 const ROUNDS: usize = 6;
 const WRITERS: usize = 8;
 
-/// Step `n` of a writer: each object is created, updated and, every second one, deleted.
+/// Returns the key and phase of a writer's step `n`. Each object is created, then updated, and every second one is deleted.
 fn step(namespace: &str, n: usize) -> (Key, usize) {
     (key(namespace, &format!("{:05}", n / 3)), n % 3)
 }
 
-/// What is there of an object after so many of its steps were made.
+/// Returns the expected value of an object after `steps` of its steps, or `None` if it must not exist.
 fn expected(object: usize, steps: usize) -> Option<&'static str> {
     match steps {
         1 => Some("created"),
@@ -58,12 +58,12 @@ async fn write(store: Store, namespace: String) {
             _ => at,
         };
         let mut out = std::io::stdout().lock();
-        writeln!(out, "\nack {namespace} {n} {at}").expect("told");
-        out.flush().expect("told");
+        writeln!(out, "\nack {namespace} {n} {at}").expect("the acknowledgement is printed");
+        out.flush().expect("the acknowledgement is printed");
     }
 }
 
-/// Steps that each writer was told are done, and the highest revision told.
+/// Runs the writer process and kills it. Returns the acknowledged step count per writer and the highest acknowledged revision.
 fn run_and_kill(
     dir: &Path,
     round: usize,
@@ -91,7 +91,7 @@ fn run_and_kill(
             continue;
         };
         let words: Vec<_> = told.split(' ').collect();
-        // The last line may be cut off by the kill.
+        // The kill may truncate the last line.
         let [namespace, n, revision] = words[..] else {
             continue;
         };
@@ -126,7 +126,7 @@ async fn acknowledged_writes_survive_kill_9() {
                 let made = steps.saturating_sub(object * 3).min(3);
                 let there = store.get(&step(namespace, object * 3).0);
                 let there = there.map(|object| value(&object.json));
-                // One write may have been made without its acknowledgement coming through.
+                // One write may have been committed without its acknowledgement being printed.
                 let possible = [expected(object, made), expected(object, made + 1)];
                 let possible = if made == 3 { &possible[..1] } else { &possible };
                 assert!(
@@ -135,8 +135,10 @@ async fn acknowledged_writes_survive_kill_9() {
                 );
             }
         }
-        // A watch from before the round tells of every object that is there, once.
-        let mut watch = store.watch(&all(), before).expect("known");
+        // A watch from before the round reports each new object that still exists exactly once.
+        let mut watch = store
+            .watch(&all(), before)
+            .expect("the revision is retained");
         let mut told = 0;
         while watch.progress().is_none() {
             let event = next(&mut watch).await;

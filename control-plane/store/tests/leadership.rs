@@ -1,4 +1,4 @@
-//! Several processes on one store: who leads, what a former leader can still do, and what they tell one another.
+//! Several replicas on one store: leader election, fencing of a former leader, and replica broadcasts.
 
 use std::time::Duration;
 
@@ -7,14 +7,14 @@ use tokio::time::Instant;
 
 use crate::common::{homes::engines, *};
 
-/// Waits for something that another store shows soon.
+/// Polls until `check` returns a value. Panics after 15 s.
 async fn soon<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + Duration::from_secs(15);
     loop {
         if let Some(found) = look() {
             return found;
         }
-        assert!(Instant::now() < deadline, "{what}: not in time");
+        assert!(Instant::now() < deadline, "{what}: timed out");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -22,7 +22,7 @@ async fn soon<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
 async fn in_time<T>(what: &str, future: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(20), future)
         .await
-        .unwrap_or_else(|_| panic!("{what}: not in time"))
+        .unwrap_or_else(|_| panic!("{what}: timed out"))
 }
 
 #[tokio::test]
@@ -62,11 +62,11 @@ mod shared {
         {
             let mut second = std::pin::pin!(two.campaign("two"));
             let early = tokio::time::timeout(Duration::from_secs(2), second.as_mut()).await;
-            assert!(early.is_err(), "two lead at a time");
+            assert!(early.is_err(), "there are two leaders at the same time");
             let fence = first.fence().cloned();
             first.resign().await;
             let second = in_time("two leads", second).await;
-            // What the first one still had in hand is refused; what nobody has to lead for is not.
+            // A write with the former leader's fence is rejected, while its unfenced writes still succeed.
             let late = one.commit_as(fence.as_ref(), vec![create(&key("n", "a"), "1")]);
             assert!(matches!(late.await, Err(CommitError::Unavailable(_))));
             created(&one, &key("n", "b"), "1").await;
@@ -85,7 +85,10 @@ mod shared {
         let two = open(&cut_off, &options()).await;
         let first = in_time("one leads", one.campaign("one")).await;
         one.post("one", "here".into()).await.expect("posted");
-        soon("the notice of one", || two.notices().pop()).await;
+        soon("the broadcast of replica one arrives", || {
+            two.notices().pop()
+        })
+        .await;
 
         proxy.set_down(true);
         let cut = Instant::now();
@@ -95,7 +98,7 @@ mod shared {
             "{:?}",
             cut.elapsed()
         );
-        soon("the notice is gone", || {
+        soon("the broadcast expires", || {
             two.notices().is_empty().then_some(())
         })
         .await;
@@ -104,13 +107,13 @@ mod shared {
         crate::common::etcd::recovered(&one).await;
         let late = one.commit_as(first.fence(), vec![create(&key("n", "a"), "1")]);
         assert!(late.await.is_err());
-        in_time("one knows", first.lost()).await;
-        // Regression: what a controller remembers was kept by one that led no more.
+        in_time("replica one notices the lost leadership", first.lost()).await;
+        // The fence must also stop a former leader from writing state blobs.
         let late = one.set_state_as(first.fence(), "times", "of one".into());
         assert!(late.await.is_err());
         assert_eq!(one.statistics().late_writes, 2);
         let timely = two.set_state_as(second.fence(), "times", "of two".into());
-        timely.await.expect("kept");
+        timely.await.expect("stored");
         assert_eq!(two.state("times"), Some("of two".into()));
         let timely = two.commit_as(second.fence(), vec![create(&key("n", "a"), "2")]);
         assert!(timely.await.is_ok());
@@ -129,19 +132,25 @@ mod shared {
         assert_eq!(second.expect("settled"), settled);
         assert_eq!(one.state("authority"), Some(settled.clone()));
         assert_eq!(two.state("authority"), Some(settled));
-        one.set_state("times", "1".into()).await.expect("kept");
-        soon("what one keeps", || two.state("times")).await;
+        one.set_state("times", "1".into()).await.expect("stored");
+        soon("the state blob of replica one arrives", || {
+            two.state("times")
+        })
+        .await;
         one.post("one", "here".into()).await.expect("posted");
-        soon("the notice of one", || two.notices().pop()).await;
+        soon("the broadcast of replica one arrives", || {
+            two.notices().pop()
+        })
+        .await;
         one.close().await.expect("closed");
-        soon("it goes with one", || {
+        soon("closing replica one deletes its broadcast", || {
             two.notices().is_empty().then_some(())
         })
         .await;
         assert!(two.state("times").is_some());
     }
 
-    /// Regression: it stood by behind its own key and renewed that key's lease, so that nobody ever led again.
+    /// A replica must recognize its own leader key. Otherwise it stands by while renewing that key's lease, and no replica leads.
     #[tokio::test]
     async fn who_won_without_hearing_of_it_leads_with_its_next_try() {
         let address = shared();

@@ -1,4 +1,4 @@
-//! Everything arrives in another store, and nothing is mistaken for what was there before.
+//! Migration copies all data to every engine, and revisions from before it are not reused.
 
 use evenkeel_store::{MigrateError, migrate, migrate_into};
 
@@ -17,7 +17,7 @@ async fn everything_arrives_on_every_engine_and_comes_back() {
     origin
         .renew(&lease, body("m1", "renewed"))
         .expect("renewed");
-    origin.set_state("times", "1".into()).await.expect("kept");
+    origin.set_state("times", "1".into()).await.expect("stored");
     for home in Home::all() {
         let name = home.name();
         let there = home.open(options()).await;
@@ -34,7 +34,7 @@ async fn everything_arrives_on_every_engine_and_comes_back() {
         assert_eq!(back, content, "{name}");
         let back = evenkeel_store::Store::open(dir.path(), options()).await;
         let back = back.expect(name);
-        // Nobody goes on from a revision that meant something else.
+        // A client must not be able to resume from a revision of the source store.
         assert!(back.watch(&all(), there.revision()).is_err(), "{name}");
         assert_eq!(value(&back.get(&lease).expect(name).json), "renewed");
     }

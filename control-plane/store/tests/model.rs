@@ -1,5 +1,4 @@
-//! The conformance suite, by properties: whatever is done to a store, in whatever order, it gives what the model gives,
-//! on every engine.
+//! Model-based property tests: on every engine, any sequence of operations must give the same results as an in-memory model.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +11,7 @@ use crate::common::{homes::Home, *};
 
 #[derive(Clone, Debug)]
 enum Op {
-    /// Creates, updates or deletes, whichever the object's state allows; with `stale`, under a precondition that does
-    /// not hold.
+    /// Creates or updates an object. With `stale`, the write has a precondition that fails.
     Write {
         object: usize,
         stale: bool,
@@ -21,21 +19,21 @@ enum Op {
     Delete {
         object: usize,
     },
-    /// Two objects in one transaction.
+    /// Writes two objects in one transaction.
     Both {
         first: usize,
         second: usize,
     },
     Renew,
-    /// Lists and watches from this part of the past, in 256ths.
+    /// Lists and watches from a past revision. `part` is its position in the history, in 256ths.
     LookBack {
         part: u8,
     },
-    /// Lets the engine forget what nobody can ask the store for any more.
+    /// Lets the engine discard history that the store cannot serve.
     Compact,
-    /// Cuts the connections of the engine.
+    /// Drops the engine's connections.
     Cut,
-    /// Closes and opens again, where the engine keeps things.
+    /// Closes and reopens the store, if the engine is persistent.
     Reopen,
 }
 
@@ -66,7 +64,7 @@ struct State {
 
 type States = BTreeMap<String, State>;
 
-/// Every state that there ever was.
+/// The expected state of the store at every revision.
 struct Model {
     history: BTreeMap<Revision, States>,
     renewals: usize,
@@ -115,7 +113,7 @@ fn states(objects: &[std::sync::Arc<evenkeel_store::Object>]) -> States {
         .collect()
 }
 
-/// Puts one write into store and model.
+/// Applies one transaction to both the store and the model.
 async fn write(store: &Store, model: &mut Model, objects: &[(usize, bool)], stale: bool, n: usize) {
     let mut after = model.now().clone();
     let mut writes = Vec::new();
@@ -167,13 +165,13 @@ async fn write(store: &Store, model: &mut Model, objects: &[(usize, bool)], stal
             }
         }
         Err(CommitError::Conflict { .. }) => {
-            assert!(!possible, "{objects:?} was refused");
+            assert!(!possible, "{objects:?} was rejected");
         }
         Err(other) => panic!("{other}"),
     }
 }
 
-/// Takes everything that a watch has to tell, and applies it to the states it started from.
+/// Drains a watch and applies its events to `states`.
 async fn follow(watch: &mut Watch, states: &mut States) {
     let mut last = Revision(0);
     while watch.progress().is_none() {
@@ -183,8 +181,8 @@ async fn follow(watch: &mut Watch, states: &mut States) {
         let path = event.object.key.path.to_string();
         let known = states.contains_key(&path);
         match event.kind {
-            EventKind::Added => assert!(!known, "{path} was there"),
-            EventKind::Modified | EventKind::Deleted => assert!(known, "{path} was not there"),
+            EventKind::Added => assert!(!known, "{path} already existed"),
+            EventKind::Modified | EventKind::Deleted => assert!(known, "{path} did not exist"),
         }
         if event.kind == EventKind::Deleted {
             states.remove(&path);
@@ -202,7 +200,7 @@ async fn follow(watch: &mut Watch, states: &mut States) {
 async fn look_back(store: &Store, model: &Model, part: u8, opened: Revision) {
     let revisions: Vec<_> = model.history.keys().copied().collect();
     let at = revisions[revisions.len() * usize::from(part) / 256];
-    // In etcd there are others' revisions too, so that a store may have been opened behind our newest.
+    // A shared etcd also has revisions of other prefixes, so the store may have been opened after our latest write.
     let is_newest = at == model.revision() && at >= opened;
     for scope in [all(), Scope::namespace(pods(), "a")] {
         let within = |states: &States| -> States {
@@ -293,15 +291,15 @@ async fn check(ops: Vec<Op>, home: Home, options: StoreOptions) {
         assert_eq!(&heard, model.now());
         let listing = store
             .list(&all(), &ListQuery::default(), &|_| true)
-            .expect("now is known");
+            .expect("a list at the current revision");
         assert_eq!(&states(&listing.objects), model.now());
-        let held = store.get(&lease).expect("there");
+        let held = store.get(&lease).expect("the object exists");
         assert_eq!(value(&held.json), model.renewals.to_string());
     }
     store.close().await.expect("closed");
 }
 
-/// A closed store has nothing more to tell to one who had heard everything.
+/// Asserts that a drained watch ends without further events when the store closes.
 async fn follow_to_end(watch: &mut Watch, heard: &mut States) {
     let before = heard.clone();
     assert!(watch.next().await.is_none());

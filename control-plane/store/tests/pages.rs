@@ -1,4 +1,4 @@
-//! Lists with a limit: pages are of one revision, whatever happens between them, and make the whole.
+//! Pagination: all pages are of one revision despite concurrent writes, and together they equal the full list.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use evenkeel_store::{ListQuery, Listing, Object, Scope, Store};
 
 use crate::common::{all, commit_one, created, delete, key, options, pods, update};
 
-/// More than a list looks at in one go, so that pages are made of pieces.
+/// More objects than the cache reads per chunk, so that a page spans several chunks.
 const OBJECTS: usize = 1000;
 
 fn tenth(object: &Object) -> bool {
@@ -52,7 +52,7 @@ async fn pages_make_the_whole_of_their_revision() {
             };
             query.after = Some(last.key.path.to_string());
             query.at = Some(page.revision);
-            // What happens in the meantime is not seen: one comes, one goes, one changes.
+            // Creates, deletes and updates between pages must not show up in later pages.
             let (come, go) = (format!("p{round}"), format!("o{:04}", OBJECTS - 1 - round));
             for namespace in ["even", "odd"] {
                 if store.get(&key(namespace, &come)).is_none() {

@@ -1,4 +1,4 @@
-//! Small blobs under names, beside the objects.
+//! Reads of cached blobs: small named values that are not API objects.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ impl Cache {
         self.blobs.read().get(name).cloned()
     }
 
-    /// What is kept for good.
+    /// Returns all persistent state blobs.
     pub fn states(&self) -> Vec<(Arc<str>, Bytes)> {
         let blobs = self.blobs.read();
         let states = blobs.iter().filter_map(|(name, value)| match name {
@@ -22,7 +22,7 @@ impl Cache {
         states.collect()
     }
 
-    /// What processes tell one another.
+    /// Returns all replica broadcasts.
     pub fn notices(&self) -> Vec<(Arc<str>, Bytes)> {
         let blobs = self.blobs.read();
         let notices = blobs.range(Blob::Notice("".into())..);

@@ -1,11 +1,11 @@
-//! The watch cache: every object once, as the bytes that go on the wire; recent changes; and who wants to hear of
-//! them. All reads are answered here. The engine feeds it through [`Sink`](crate::engine::Sink).
+//! The watch cache. It holds every object once, as the JSON that clients receive, along with recent events and the watchers. It
+//! serves all reads. The engine updates it through [`Sink`](crate::engine::Sink).
 //!
-//! - [`ring`]: recent changes, for watches that resume and lists at an older revision
-//! - `blobs`: what is kept beside objects
-//! - `sink`: what the engine tells of
-//! - [`subscribers`]: who is woken by which change
-//! - [`queue`]: what waits for one watcher
+//! - [`ring`]: recent events, for resumed watches and for lists at an older revision
+//! - `blobs`: state blobs and replica broadcasts
+//! - `sink`: applies the engine's changes
+//! - [`subscribers`]: the index of watchers by scope
+//! - [`queue`]: the event queue of one watcher
 
 mod blobs;
 pub(crate) mod queue;
@@ -37,17 +37,17 @@ use crate::{
     engine::{Blob, History},
 };
 
-/// How many objects a list with a limit looks at in one go, at least.
+/// The minimum number of objects that a paginated list reads per lock acquisition.
 const PIECE: usize = 256;
 
 type Objects = BTreeMap<Arc<str>, Arc<Object>>;
 
-/// See the [module](self).
+/// The watch cache of one store.
 pub(crate) struct Cache {
     contents: RwLock<Contents>,
-    /// Locked after `contents`, where both are.
+    /// Lock order: `contents` first, then `subscribers`.
     subscribers: Mutex<Subscribers>,
-    /// The revision up to which every event has been put into the queues.
+    /// The revision up to which all events have been queued for watchers.
     published: AtomicU64,
     reached: tokio::sync::watch::Sender<Revision>,
     blobs: RwLock<BTreeMap<Blob, Bytes>>,
@@ -56,12 +56,12 @@ pub(crate) struct Cache {
     watcher_events: usize,
 }
 
-/// A part of a list, before any filter.
+/// One unfiltered chunk of a list.
 struct Piece {
     objects: Vec<Arc<Object>>,
-    /// Of when it is.
+    /// The revision of the snapshot.
     revision: Revision,
-    /// Where the next part begins: behind this path. `None`: there is none.
+    /// The path after which the next chunk starts, or `None` for the last chunk.
     end: Option<Arc<str>>,
 }
 
@@ -77,7 +77,7 @@ struct Contents {
     closed: bool,
 }
 
-/// How much the cache holds.
+/// The sizes and counters of the cache.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Sizes {
     pub objects: usize,
@@ -112,7 +112,7 @@ impl Cache {
         }
     }
 
-    /// Fills in what was stored before: pages of objects, before anything is applied.
+    /// Inserts one page of the initial load. Must be called before any change is applied.
     pub fn load(&self, objects: Vec<Arc<Object>>) {
         let mut contents = self.contents.write();
         for object in objects {
@@ -120,7 +120,7 @@ impl Cache {
         }
     }
 
-    /// Ends the loading: the revision, and what is remembered beside the objects.
+    /// Completes the initial load by setting the revision, the retained deletions and the blobs.
     pub fn loaded(&self, revision: Revision, history: History) {
         *self.blobs.write() = history.blobs.into_iter().collect();
         let mut contents = self.contents.write();
@@ -137,7 +137,7 @@ impl Cache {
 
     pub async fn reached(&self, revision: Revision) {
         let mut receiver = self.reached.subscribe();
-        // The sender lives in `self`, so this ends only by the condition.
+        // `self` owns the sender, so the wait cannot fail.
         let _ = receiver.wait_for(|at| *at >= revision).await;
     }
 
@@ -156,7 +156,7 @@ impl Cache {
         query: &ListQuery,
         filter: &dyn Fn(&Object) -> bool,
     ) -> Result<Listing, Expired> {
-        // The filter runs outside the lock, so that no list holds up a write.
+        // The filter runs outside the lock, so that a list does not block writes.
         let Some(limit) = query.limit else {
             let piece =
                 self.contents
@@ -167,8 +167,7 @@ impl Cache {
         self.page(scope, query, limit, filter)
     }
 
-    /// A list with a limit, gathered piece by piece, so that a page costs what it holds. All pieces are of one revision,
-    /// that of the first.
+    /// Lists one page, chunk by chunk, to avoid copying the whole scope. All chunks are read at the revision of the first.
     fn page(
         &self,
         scope: &Scope,
@@ -210,7 +209,7 @@ impl Cache {
         }
     }
 
-    /// The object in memory gets another body and keeps its revision.
+    /// Replaces the body of a cached object and keeps its revision. If `from` is given, it must be the current object.
     pub fn renew(
         &self,
         key: &Key,
@@ -249,8 +248,8 @@ impl Cache {
                 previous: Some(previous),
                 revision: object.revision,
             });
-            // A watch that starts in the future hears nothing before it, so the time of this event counts, not the
-            // revision of its object.
+            // Queues drop events up to their start revision. Use the next store revision instead of the object's, so that
+            // only watches that start in the future skip this event.
             let now = contents.revision.next();
             self.subscribers.lock().publish(&event, now, &mut wakers);
             object
@@ -260,7 +259,7 @@ impl Cache {
         Ok(object)
     }
 
-    /// Takes the objects that were renewed since the last call.
+    /// Returns the objects that were renewed since the last call, and clears that set.
     pub fn take_renewed(&self) -> Vec<Arc<Object>> {
         let mut contents = self.contents.write();
         let keys = std::mem::take(&mut contents.renewed);
@@ -269,17 +268,17 @@ impl Cache {
             .collect()
     }
 
-    /// Marks objects as renewed again, since they could not be put on disk.
+    /// Marks objects as renewed again after a failed checkpoint.
     pub fn give_back_renewed(&self, keys: Vec<Key>) {
         self.contents.write().renewed.extend(keys);
     }
 
-    /// The revision up to which deletions are forgotten.
+    /// Returns the revision up to which deletions have been discarded.
     pub fn floor(&self) -> Revision {
         self.contents.read().deletions.floor()
     }
 
-    /// Subscribes, and returns what already happened after `after`.
+    /// Registers a watcher. Returns its queue and the events that already happened after `after`.
     pub fn subscribe(
         &self,
         scope: &Scope,
@@ -290,7 +289,7 @@ impl Cache {
         Ok((self.enter(&contents, scope, after), past))
     }
 
-    /// Lists and subscribes at one revision.
+    /// Lists a scope and registers a watcher at the same revision.
     pub fn list_and_subscribe(&self, scope: &Scope) -> (Listing, Arc<Queue>) {
         let contents = self.contents.read();
         let objects = contents.present(scope, None).map(Arc::clone).collect();
@@ -300,7 +299,7 @@ impl Cache {
         (Listing::all(objects, revision, &|_| true), queue)
     }
 
-    /// The lock on `contents` keeps events out until the queue is in place.
+    /// Creates and registers a watcher's queue. The caller's lock on `contents` ensures that no event is missed meanwhile.
     fn enter(&self, contents: &Contents, scope: &Scope, after: Revision) -> Arc<Queue> {
         let queue = Arc::new(Queue::new(after, self.watcher_events));
         if contents.closed {
@@ -315,7 +314,7 @@ impl Cache {
         self.subscribers.lock().remove(scope, queue);
     }
 
-    /// Ends all watches; no renewal is taken any more.
+    /// Ends all watches and rejects further renewals.
     pub fn close(&self) {
         let mut contents = self.contents.write();
         contents.closed = true;
@@ -364,7 +363,7 @@ impl Contents {
         Some(previous)
     }
 
-    /// What a list chooses from: the objects of the scope behind `after`, as they were at `at`; about `size` of them.
+    /// Returns about `size` unfiltered objects of `scope` that sort after `after`, as they were at revision `at`.
     fn piece(
         &self,
         scope: &Scope,
@@ -398,7 +397,7 @@ impl Contents {
         })
     }
 
-    /// How many objects of a scope there were behind `after` at a revision.
+    /// Counts the objects of `scope` that sort after `after` at revision `at`.
     fn count(&self, scope: &Scope, after: Option<&str>, at: Revision) -> Result<usize, Expired> {
         let mut count = self.present(scope, after).count();
         if at < self.revision {
@@ -411,7 +410,7 @@ impl Contents {
         Ok(count)
     }
 
-    /// The objects of a scope as they are, in the order of their paths.
+    /// Iterates over the current objects of `scope` in path order, starting after `after`.
     fn present<'a>(
         &'a self,
         scope: &'a Scope,
@@ -419,7 +418,7 @@ impl Contents {
     ) -> impl Iterator<Item = &'a Arc<Object>> + 'a {
         let objects = self.objects.get(&scope.resource);
         let first = || objects?.values().next();
-        // One object has its place, and each agent asks for its own Cluster; everything else is a range.
+        // Look up a single object by its path, because every agent lists its own Cluster. Other scopes scan a range.
         let path = scope.name.as_ref().and_then(|name| match &scope.namespace {
             Some(namespace) => Some(format!("{namespace}/{name}")),
             None => first()?.key.namespace().is_none().then(|| name.to_string()),
@@ -450,8 +449,8 @@ impl Contents {
             })
     }
 
-    /// The changes in a scope after a revision: each of them where the ring reaches back so far, else one for each
-    /// object that changed.
+    /// Returns the events in `scope` after a revision. If the ring buffer does not reach back that far, they are collapsed to
+    /// the last change of each object.
     fn changes(&self, scope: &Scope, after: Revision) -> Result<Vec<Arc<Event>>, Expired> {
         if after >= self.ring.floor() {
             return Ok(self.ring.after(scope, after));
@@ -484,8 +483,8 @@ impl Contents {
     }
 }
 
-/// The paths of a namespace, or all, behind `after`. `None`: there can be none. Paths of a namespace are in
-/// `[namespace/, namespace0)`, for `/` is followed by `0`.
+/// Returns the bounds of the paths after `after`, within `namespace` if given, or `None` if the range is empty. The paths of a
+/// namespace lie in `[namespace/, namespace0)`, because `0` follows `/` in ASCII.
 fn range_of(
     namespace: Option<&str>,
     after: Option<&str>,

@@ -1,5 +1,5 @@
-//! What waits for one watcher. Ten thousand agents hold a few watches each, so an idle one is small: nothing is
-//! allocated before the first event, nor kept after a burst.
+//! The event queue of one watcher. Ten thousand agents hold a few watches each, so an idle queue must be small: it allocates
+//! nothing before the first event and frees its buffer after a burst.
 
 use std::{
     collections::VecDeque,
@@ -11,13 +11,13 @@ use parking_lot::Mutex;
 
 use crate::{Event, Lagged, Revision};
 
-/// A queue that has been emptied keeps room for so many events; a larger one is given back.
+/// The largest capacity, in events, that a drained queue keeps. A larger buffer is freed.
 const KEPT_CAPACITY: usize = 8;
 
-/// See the [module](self).
+/// A bounded queue of the events that one watcher has not received yet.
 pub(crate) struct Queue {
     state: Mutex<State>,
-    /// Events up to this revision are not wanted.
+    /// The start revision of the watch. Events at or before it are skipped.
     after: Revision,
     capacity: usize,
 }
@@ -31,9 +31,9 @@ struct State {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Open,
-    /// The watcher was too slow and has not been told yet.
+    /// The queue overflowed, and the watcher has not received the error yet.
     Lagged,
-    /// No event comes any more.
+    /// The queue accepts no more events.
     Ended,
 }
 
@@ -50,7 +50,7 @@ impl Queue {
         }
     }
 
-    /// Appends an event of this revision. `false`: the queue takes nothing any more.
+    /// Appends an event unless `revision` is at or before the start revision. Returns `false` if the queue overflowed or ended.
     pub fn push(&self, event: &Arc<Event>, revision: Revision, wakers: &mut Vec<Waker>) -> bool {
         if revision <= self.after {
             return true;
@@ -94,13 +94,13 @@ impl Queue {
         }
     }
 
-    /// Whether everything that was pushed has been taken and more may come.
+    /// Returns whether the queue is empty and still open.
     pub fn is_drained(&self) -> bool {
         let state = self.state.lock();
         state.events.is_empty() && state.phase == Phase::Open
     }
 
-    /// No event comes any more; what waits is still taken.
+    /// Stops accepting events. Queued events are still delivered.
     pub fn close(&self) -> Option<Waker> {
         let mut state = self.state.lock();
         if state.phase == Phase::Open {

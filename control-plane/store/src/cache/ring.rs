@@ -1,4 +1,4 @@
-//! What happened: recent changes with what they replaced, and deletions for longer.
+//! The history of the watch cache: a ring buffer of recent events, and a longer log of deletions.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -7,10 +7,10 @@ use std::{
 
 use crate::{Event, Expired, Object, Revision, Scope};
 
-/// What an event costs beside the bodies that it keeps alive, in bytes.
+/// The estimated memory of an event in bytes, excluding the objects that it keeps alive.
 const EVENT_OVERHEAD: usize = 96;
 
-/// The last changes, complete, bounded by count and bytes.
+/// A gapless ring buffer of the latest events, bounded by count and bytes.
 pub(crate) struct Ring {
     events: VecDeque<Arc<Event>>,
     /// Every change after this revision is in `events`.
@@ -35,7 +35,7 @@ impl Ring {
         self.floor = floor;
     }
 
-    /// Forgets everything up to a revision that is not below any event's.
+    /// Discards all events and sets the floor, which must be at least the revision of the latest event.
     pub fn clear(&mut self, floor: Revision) {
         self.events = VecDeque::new();
         self.bytes = 0;
@@ -66,7 +66,7 @@ impl Ring {
         }
     }
 
-    /// The events of a scope after a revision that is not below the floor.
+    /// Returns the events in `scope` after a revision, which must not be below the floor.
     pub fn after(&self, scope: &Scope, after: Revision) -> Vec<Arc<Event>> {
         let start = self.events.partition_point(|event| event.revision <= after);
         self.events
@@ -76,8 +76,8 @@ impl Ring {
             .collect()
     }
 
-    /// What the objects of a scope that changed after `at` were at that revision, by path; `None` where there was
-    /// none.
+    /// Returns, by path, the state at revision `at` of each object in `scope` that changed since. `None` means that the object
+    /// did not exist then.
     pub fn undo(
         &self,
         scope: &Scope,
@@ -95,7 +95,7 @@ impl Ring {
         for event in self.events.range(start..) {
             let key = &event.object.key;
             if scope.contains(key) && after.is_none_or(|after| &*key.path > after) {
-                // The first change after `at` tells what there was.
+                // The first event after `at` carries the state at `at`.
                 states
                     .entry(Arc::clone(&key.path))
                     .or_insert_with(|| event.previous.clone());
@@ -105,12 +105,12 @@ impl Ring {
     }
 }
 
-/// A superseded body is kept alive by one event only, and so counts once.
+/// Returns the size of an event. It excludes `previous`, so that each version of an object is counted once.
 fn cost(event: &Event) -> usize {
     event.object.json.len() + EVENT_OVERHEAD
 }
 
-/// Puts older states over the present ones; both are in the order of their paths.
+/// Replaces current objects with their older states. Both inputs and the result are in path order.
 pub(crate) fn overlay(
     present: Vec<Arc<Object>>,
     older: BTreeMap<Arc<str>, Option<Arc<Object>>>,
@@ -130,8 +130,8 @@ pub(crate) fn overlay(
     result
 }
 
-/// The last states of deleted objects. Together with the objects that there are they tell what changed since a
-/// revision, long after the ring has forgotten it, and across restarts.
+/// The last states of deleted objects (tombstones). Together with the live objects they show what changed since a revision, long
+/// after the ring buffer has dropped the events, and across restarts.
 pub(crate) struct Deletions {
     objects: VecDeque<Arc<Object>>,
     /// Every deletion after this revision is in `objects`.
@@ -159,7 +159,7 @@ impl Deletions {
         }
     }
 
-    /// Forgets everything up to a revision that is not below any deletion's.
+    /// Discards all deletions and sets the floor, which must be at least the revision of the latest deletion.
     pub fn clear(&mut self, floor: Revision) {
         self.objects = VecDeque::new();
         self.bytes = 0;
@@ -182,7 +182,7 @@ impl Deletions {
         }
     }
 
-    /// The objects of a scope that were there at `after` and were deleted later.
+    /// Returns the objects in `scope` that existed at revision `after` and were deleted later.
     pub fn after<'a>(
         &'a self,
         scope: &'a Scope,

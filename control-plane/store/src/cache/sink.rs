@@ -1,4 +1,4 @@
-//! What the engine tells the cache of.
+//! Applies the engine's committed changes to the watch cache.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -61,7 +61,7 @@ impl Sink for Cache {
     fn replace(&self, objects: Vec<Arc<Object>>, blobs: Vec<(Blob, Bytes)>, revision: Revision) {
         *self.blobs.write() = blobs.into_iter().collect();
         let changes = self.contents.read().differences(objects, revision);
-        // Only the engine changes what is here durably, one call after the other: nothing came in between.
+        // Only the engine applies durable changes, and its calls are sequential, so the diff is still valid.
         self.apply(changes);
         self.progress(revision);
         self.contents.write().forget(revision);
@@ -69,7 +69,7 @@ impl Sink for Cache {
 }
 
 impl Contents {
-    /// `None` when a deletion hits nothing.
+    /// Applies one change and returns its event, or `None` for the deletion of an object that is not cached.
     fn apply(&mut self, change: Applied) -> Option<Arc<Event>> {
         let event = match change {
             Applied::Put(object) => {
@@ -103,8 +103,8 @@ impl Contents {
         Some(Arc::new(event))
     }
 
-    /// What leads from here to these objects: of each object the last change, in the order of revisions; deletions, whose
-    /// own revisions nobody knows, at the end.
+    /// Computes the changes that turn the cache into `objects`: the last change of each object in revision order, then the
+    /// deletions. The real revisions of the deletions are unknown, so they get `revision`.
     fn differences(&self, objects: Vec<Arc<Object>>, revision: Revision) -> Vec<Applied> {
         let mut gone: HashSet<&Key> = self
             .objects
@@ -131,7 +131,7 @@ impl Contents {
             .collect()
     }
 
-    /// Gives up what is known of the time before a revision: lists and watches from there are expired.
+    /// Discards the history before `revision`. Lists and watches from older revisions then fail with Expired.
     fn forget(&mut self, revision: Revision) {
         self.ring.clear(revision);
         self.deletions.clear(revision);

@@ -1,4 +1,4 @@
-//! Who is woken by which change: an index, so that a write costs what it concerns and not how many watch.
+//! The index of watchers by scope, which makes the cost of a write depend only on the watchers that it matches.
 
 use std::{collections::HashMap, sync::Arc, task::Waker};
 
@@ -8,7 +8,7 @@ use crate::{Event, Resource, Revision, Scope};
 type Bucket = Vec<Arc<Queue>>;
 type Buckets = HashMap<Box<str>, Bucket>;
 
-/// Queues by what they watch.
+/// The queues of all watchers, indexed by resource and scope.
 #[derive(Default)]
 pub(crate) struct Subscribers {
     resources: HashMap<Resource, OfResource>,
@@ -19,9 +19,9 @@ pub(crate) struct Subscribers {
 struct OfResource {
     all: Bucket,
     namespaces: Buckets,
-    /// By the whole path, for scopes with a namespace and a name.
+    /// The watchers of scopes with a namespace and a name, keyed by path.
     objects: Buckets,
-    /// By the name alone, for scopes without a namespace.
+    /// The watchers of scopes with a name but no namespace, keyed by name.
     names: Buckets,
 }
 
@@ -33,7 +33,7 @@ impl OfResource {
             && self.names.is_empty()
     }
 
-    /// The map and the key in it that a narrower scope belongs to.
+    /// Returns the map and key of the bucket for `scope`, or `None` if the scope is the whole resource.
     fn place(&mut self, scope: &Scope) -> Option<(&mut Buckets, Box<str>)> {
         match (scope.namespace.as_deref(), scope.name.as_deref()) {
             (None, None) => None,
@@ -55,7 +55,7 @@ impl Subscribers {
         let of_resource = self.resources.entry(scope.resource.clone()).or_default();
         match of_resource.place(scope) {
             None => of_resource.all.push(queue),
-            // Most narrow scopes have one watcher for ever.
+            // Most narrow scopes only ever have one watcher.
             Some((map, name)) => {
                 let bucket = map.entry(name).or_insert_with(|| Vec::with_capacity(1));
                 bucket.push(queue);
@@ -64,7 +64,7 @@ impl Subscribers {
         self.count += 1;
     }
 
-    /// Does nothing when the queue is not there any more, since it lagged.
+    /// Unregisters a queue. Does nothing if the queue was already removed because it overflowed.
     pub fn remove(&mut self, scope: &Scope, queue: &Arc<Queue>) {
         let Some(of_resource) = self.resources.get_mut(&scope.resource) else {
             return;
@@ -85,7 +85,7 @@ impl Subscribers {
         self.count -= usize::from(removed);
     }
 
-    /// Puts an event into the queues that it concerns. `revision` is the time of the event.
+    /// Pushes an event to all matching queues. Each queue compares `revision` with its start revision.
     pub fn publish(&mut self, event: &Arc<Event>, revision: Revision, wakers: &mut Vec<Waker>) {
         let key = &event.object.key;
         let Some(of_resource) = self.resources.get_mut(&key.resource) else {

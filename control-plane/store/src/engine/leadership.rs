@@ -1,4 +1,4 @@
-//! Who acts for all, where several processes share a store.
+//! Leadership and fencing tokens for replicas that share a store.
 
 use std::fmt;
 
@@ -8,12 +8,15 @@ use tokio_util::sync::CancellationToken;
 
 use crate::Revision;
 
-/// What a transaction is made conditional on beside its preconditions: that its maker still leads. One that lost its
-/// leadership, and has not noticed, changes nothing.
+/// A fencing token. A transaction that carries it commits only while the leader's term lasts, so a former leader that has not yet
+/// noticed its loss cannot write.
 #[derive(Clone, Debug)]
 #[cfg_attr(
     not(feature = "etcd"),
-    allow(dead_code, reason = "other engines have one process, and give none")
+    allow(
+        dead_code,
+        reason = "the other engines serve one process and issue no fence"
+    )
 )]
 pub struct Fence {
     pub(crate) key: Bytes,
@@ -22,17 +25,17 @@ pub struct Fence {
     pub(crate) lost: CancellationToken,
 }
 
-/// The right to act for all that share a store: one process has it at a time.
+/// The leadership among the replicas that share a store. One process holds it at a time.
 pub struct Leadership {
     fence: Option<Fence>,
     resignation: Option<Resignation>,
 }
 
-/// Lets go of a leadership.
+/// A callback that releases the leadership.
 pub(crate) type Resignation = Box<dyn FnOnce() -> BoxFuture<'static, ()> + Send + Sync>;
 
 impl Leadership {
-    /// That of the only process there can be.
+    /// Returns the leadership of an unshared store, which needs no election or fence.
     pub(crate) fn undisputed() -> Self {
         Self {
             fence: None,
@@ -48,12 +51,12 @@ impl Leadership {
         }
     }
 
-    /// What this leader's transactions are to be conditional on. `None`: nobody else can lead.
+    /// Returns the fencing token for this leader's transactions, or `None` if the store is not shared.
     pub fn fence(&self) -> Option<&Fence> {
         self.fence.as_ref()
     }
 
-    /// Returns when the leadership has ended without a [`resign`](Self::resign).
+    /// Waits until the leadership is lost. A call to [`resign`](Self::resign) does not count as a loss.
     pub async fn lost(&self) {
         match &self.fence {
             Some(fence) => fence.lost.cancelled().await,
@@ -61,7 +64,7 @@ impl Leadership {
         }
     }
 
-    /// Lets another one lead at once.
+    /// Releases the leadership, so that another replica can take over immediately.
     pub async fn resign(mut self) {
         if let Some(resignation) = self.resignation.take() {
             resignation().await;

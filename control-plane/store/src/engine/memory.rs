@@ -1,4 +1,4 @@
-//! The engine of stores that live as long as their process: simulated members and unit tests.
+//! The in-memory storage engine, for simulated member clusters and unit tests.
 
 use std::{
     collections::BTreeMap,
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{Change, Key, Object, Revision, Write};
 
-/// Keeps everything in memory.
+/// A storage engine that persists nothing.
 #[derive(Default)]
 pub struct MemoryEngine {
     inner: Mutex<Inner>,
@@ -46,7 +46,7 @@ impl Default for Inner {
 }
 
 impl MemoryEngine {
-    /// An engine that has its sink from the start.
+    /// Creates an empty engine that sends its changes to `sink`.
     pub fn following(sink: Arc<dyn Sink>) -> Self {
         let engine = Self::default();
         engine.inner.lock().sink = Some(sink);
@@ -141,7 +141,7 @@ impl Engine for MemoryEngine {
         writes: Vec<Write>,
         _fence: Option<Fence>,
     ) -> BoxFuture<'_, Result<Vec<Arc<Object>>, TransactError>> {
-        // The sink is called under the lock: that is what keeps the order.
+        // The sink is called under the lock, which keeps the changes in order.
         let result = self.inner.lock().transact(writes);
         if result.is_ok() {
             self.transactions.fetch_add(1, Ordering::Relaxed);
@@ -166,7 +166,7 @@ impl Engine for MemoryEngine {
 
     fn backup(&self, _to: PathBuf) -> BoxFuture<'_, Result<Revision, EngineError>> {
         ready(Err(EngineError::failed(
-            "a store in memory has nothing to back up from",
+            "an in-memory store cannot be backed up",
         )))
         .boxed()
     }

@@ -1,9 +1,9 @@
-//! Storage engines: what keeps objects, behind one trait.
+//! Storage engines: the backends that persist objects, behind one trait.
 //!
-//! An engine orders transactions, makes them durable and tells the cache of each. It answers no reads while the store
-//! serves: those come from the [cache](crate::cache), which the engine fills at the start ([`Engine::range`]) and
-//! feeds from then on ([`Engine::follow`]). The trait fits a remote engine too: everything that may wait is async,
-//! conditions are on the revision of the last change, and changes made by others arrive by the same [`Sink`].
+//! An engine orders transactions, makes them durable and applies each to the watch cache. It serves no reads while the store is
+//! running. Reads come from the [cache](crate::cache), which the engine fills at startup ([`Engine::range`]) and then keeps up to
+//! date ([`Engine::follow`]). The trait also fits a remote engine: every operation that can block is async, preconditions compare
+//! the modification revision, and the changes of other replicas arrive through the same [`Sink`].
 
 pub mod embedded;
 #[cfg(feature = "etcd")]
@@ -19,18 +19,18 @@ use futures::future::BoxFuture;
 use self::leadership::{Fence, Leadership};
 use crate::{Key, Object, Revision, Write};
 
-/// Where a page of objects starts and ends.
+/// A request for one page of objects.
 #[derive(Clone, Debug, Default)]
 pub struct RangeQuery {
-    /// Objects behind this key, in the order of resource and path.
+    /// The key after which the page starts. Keys sort by resource, then by path.
     pub after: Option<Key>,
-    /// At most so many.
+    /// The maximum number of objects in the page.
     pub limit: usize,
-    /// The revision of the first page, for the pages that follow.
+    /// The revision to read at. Later pages pass the revision of the first.
     pub at: Option<Revision>,
 }
 
-/// One page of everything that is stored.
+/// One page of the stored objects.
 #[derive(Debug)]
 pub struct Page {
     pub objects: Vec<Arc<Object>>,
@@ -38,73 +38,73 @@ pub struct Page {
     pub more: bool,
 }
 
-/// What an engine remembers beyond the objects that there are.
+/// The data that an engine stores in addition to the live objects.
 #[derive(Debug, Default)]
 pub struct History {
-    /// No change at or before this one is known any more, save by the objects that are still there.
+    /// The revision up to which history is discarded. Only the live objects reflect older changes.
     pub floor: Revision,
-    /// Deletions after it, oldest first: the last states, at the revisions of their deletion.
+    /// The deletions after `floor`, oldest first. Each is the object's last state at the revision of its deletion.
     pub deletions: Vec<Arc<Object>>,
     pub blobs: Vec<(Blob, Bytes)>,
 }
 
-/// The name of a small blob.
+/// The key of a blob: a small named value that is not an API object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Blob {
-    /// What a controller remembers beside objects.
+    /// Persistent state of a controller.
     State(Arc<str>),
-    /// What a process tells the others that share the store; it goes with the process.
+    /// A replica's broadcast to the others that share the store. It is deleted when the replica's lease ends.
     Notice(Arc<str>),
 }
 
-/// A change that is durable.
+/// A committed, durable change.
 #[derive(Clone, Debug)]
 pub enum Applied {
     Put(Arc<Object>),
     Delete { key: Key, revision: Revision },
 }
 
-/// Takes durable changes in their order.
+/// The receiver of an engine's committed changes, in revision order.
 pub trait Sink: Send + Sync {
-    /// Makes one or several whole transactions visible, and returns the objects as they stand after each change (of a
-    /// deletion, the last state at the deletion's revision).
+    /// Makes one or more complete transactions visible. Returns the object after each change; for a deletion, that is the last
+    /// state at the deletion's revision.
     fn apply(&self, changes: Vec<Applied>) -> Vec<Arc<Object>>;
 
-    /// Nothing that is kept has changed up to this revision beyond what was applied.
+    /// Advances the revision. No object has changed up to it, apart from the changes already applied.
     fn progress(&self, revision: Revision);
 
-    /// A blob that is there now, or is gone.
+    /// Sets a blob, or removes it if `value` is `None`.
     fn set_blob(&self, name: Blob, value: Option<Bytes>);
 
-    /// Takes everything that there is at a revision, when the changes on the way there cannot be told one by one.
+    /// Replaces all contents with a snapshot at `revision`. An engine calls this when it cannot replay the individual changes.
     fn replace(&self, objects: Vec<Arc<Object>>, blobs: Vec<(Blob, Bytes)>, revision: Revision);
 }
 
-/// Why an engine did not make a transaction.
+/// The reason why an engine did not commit a transaction.
 #[derive(Debug, thiserror::Error)]
 pub enum TransactError {
-    /// The precondition on this object did not hold.
+    /// The precondition on this key failed.
     #[error("precondition failed for {0:?}")]
     Conflict(Key),
     #[error(transparent)]
     Engine(#[from] EngineError),
 }
 
-/// Why an engine did not answer.
+/// The reason why an engine operation failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum EngineError {
-    /// More is waiting than may wait.
-    #[error("too many writes are waiting")]
+    /// The write queue is full.
+    #[error("too many pending writes")]
     Busy,
     #[error("the store is closed")]
     Closed,
-    /// More than the engine takes at once: nothing was done, and nothing will be.
+    /// The request exceeds the engine's size limit. Nothing was written, and a retry fails too.
     #[error("{0}")]
     TooLarge(Arc<str>),
-    /// A page at a revision that the engine does not keep.
-    #[error("revision {0} is not kept any more")]
+    /// The engine does not retain the requested revision.
+    #[error("revision {0} has been compacted")]
     Compacted(Revision),
-    /// What the engine met: an I/O error, damage. What was asked for may or may not have been done.
+    /// Any other failure, such as an I/O error or corruption. The operation may or may not have taken effect.
     #[error("{0}")]
     Failed(Arc<str>),
 }
@@ -116,57 +116,57 @@ impl EngineError {
     }
 }
 
-/// What an engine did since it was opened.
+/// The counters of an engine since it was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Transactions made.
+    /// The number of committed transactions.
     pub transactions: u64,
-    /// Group commits: transactions that were waiting together share one.
+    /// The number of group commits. Transactions that are queued together share one.
     pub commits: u64,
-    /// Times that the operating system was asked to put data on disk.
+    /// The number of fsync calls.
     pub fsyncs: u64,
-    /// Bytes handed to the operating system.
+    /// The bytes written to the store file.
     pub written_bytes: u64,
-    /// Volatile objects put on disk.
+    /// The number of volatile objects flushed to disk.
     pub checkpointed: u64,
-    /// Transactions that wait.
+    /// The number of transactions that are currently pending.
     pub pending: u64,
-    /// Writes that were refused because another process led by then.
+    /// The number of fenced writes that were rejected because this process had lost leadership.
     pub late: u64,
 }
 
-/// See the [module](self).
+/// A storage backend that orders transactions, makes them durable and reports them to a [`Sink`].
 pub trait Engine: Send + Sync + 'static {
-    /// A page of objects, in the order of their keys. A get is a range of one.
+    /// Reads a page of objects in key order. A get is a range with a limit of one.
     fn range(&self, query: RangeQuery) -> BoxFuture<'_, Result<Page, EngineError>>;
 
-    /// What is remembered beyond the objects.
+    /// Reads the retained deletions and the blobs.
     fn history(&self) -> BoxFuture<'_, Result<History, EngineError>>;
 
-    /// Hands every transaction after a revision to `sink`, before it is acknowledged to whoever asked for it. The
-    /// revision is that of the last [`range`](Self::range); an engine that nobody else writes to has none in between.
+    /// Starts sending every transaction after revision `after` to `sink`, before the transaction is acknowledged to its writer.
+    /// `after` is the revision of the last [`range`](Self::range). Only a shared engine can have changed since then.
     fn follow(
         &self,
         sink: Arc<dyn Sink>,
         after: Revision,
     ) -> BoxFuture<'_, Result<(), EngineError>>;
 
-    /// Makes all writes or none, and returns the objects as in [`Sink::apply`]. No key may be written twice. With a fence
-    /// nothing is made unless the leadership that gave it lasts.
+    /// Commits the writes atomically and returns the objects as [`Sink::apply`] does. No key may appear twice. With a fence,
+    /// nothing is written if that leadership has ended.
     fn transact(
         &self,
         writes: Vec<Write>,
         fence: Option<Fence>,
     ) -> BoxFuture<'_, Result<Vec<Arc<Object>>, TransactError>>;
 
-    /// Puts the present state of volatile objects on disk, where they still stand at the same revision.
+    /// Flushes volatile objects to disk, skipping those whose stored revision has changed.
     fn checkpoint(&self, objects: Vec<Arc<Object>>) -> BoxFuture<'_, Result<(), EngineError>>;
 
-    /// Allows the engine to forget deletions up to this revision, when it suits.
+    /// Allows the engine to discard deletions up to `floor`, now or later.
     fn compact(&self, floor: Revision);
 
-    /// Keeps a small named blob; with a fence only if the leadership that gave it lasts. A shared engine tells the [`Sink`] of
-    /// it first, as it tells of others' blobs.
+    /// Stores a blob. With a fence, the write fails if that leadership has ended. A shared engine passes the blob to the [`Sink`]
+    /// before it returns, in the same way as the blobs of other replicas.
     fn set_blob(
         &self,
         name: Blob,
@@ -174,7 +174,7 @@ pub trait Engine: Send + Sync + 'static {
         fence: Option<Fence>,
     ) -> BoxFuture<'_, Result<(), EngineError>>;
 
-    /// Keeps a state that was not there when the caller looked, unless somebody was first: what stands now.
+    /// Stores a state blob that the caller found absent, unless another replica stored it first. Returns the stored value.
     fn settle(&self, name: Arc<str>, value: Bytes) -> BoxFuture<'_, Result<Bytes, EngineError>> {
         Box::pin(async move {
             self.set_blob(Blob::State(name), value.clone(), None)
@@ -183,42 +183,42 @@ pub trait Engine: Send + Sync + 'static {
         })
     }
 
-    /// Whether other processes may use the same store at the same time.
+    /// Returns whether other processes can use this store concurrently.
     fn is_shared(&self) -> bool {
         false
     }
 
-    /// Waits until this process leads those that share the store. `name` is what the others are shown.
+    /// Runs leader election and waits until this process wins. `name` is the identity that other replicas see.
     fn campaign<'a>(&'a self, _name: &'a str) -> BoxFuture<'a, Leadership> {
         Box::pin(std::future::ready(Leadership::undisputed()))
     }
 
-    /// Writes a copy of everything, at one revision, to a new file.
+    /// Writes a consistent snapshot to a new file and returns its revision.
     fn backup(&self, to: PathBuf) -> BoxFuture<'_, Result<Revision, EngineError>>;
 
-    /// Finishes what was accepted and lets go of files and locks. Everything after it is [`EngineError::Closed`].
+    /// Completes accepted writes and releases files and locks. Later operations fail with [`EngineError::Closed`].
     fn close(&self) -> BoxFuture<'_, Result<(), EngineError>>;
 
-    /// Why the engine takes no writes, for good or at present.
+    /// Returns why the engine rejects writes, temporarily or permanently.
     fn failure(&self) -> Option<EngineError>;
 
-    /// Waits until the engine can never take a write again: why. Only a new start may mend it then.
+    /// Waits until the engine has failed permanently and returns the cause. Only a restart can recover from it.
     fn ended(&self) -> BoxFuture<'_, EngineError> {
         Box::pin(std::future::pending())
     }
 
     fn counters(&self) -> Counters;
 
-    /// Waits until the [`Sink`] was told everything that had been acknowledged, to whomever, before this was called.
+    /// Waits until the [`Sink`] has every write that any replica acknowledged before this call (a read barrier).
     fn confirm(&self) -> BoxFuture<'_, Result<(), EngineError>> {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    /// For how long nothing was heard of what this process shares with others. Zero where nothing is shared.
+    /// Returns the time since the shared backend (etcd) last responded, or zero if the engine is not shared.
     fn silence(&self) -> Duration {
         Duration::ZERO
     }
 }
 
-/// The revision that an empty store stands at. 0 and 1 have meanings of their own to clients.
+/// The revision of an empty store. The resourceVersions 0 and 1 have special meanings to clients.
 pub const FIRST_REVISION: Revision = Revision(100);

@@ -1,4 +1,4 @@
-//! Debian's etcd, started by the test that needs it, and a way to cut the connections to it.
+//! An etcd server that tests start on demand, and a TCP proxy that injects network failures in front of it.
 
 use std::{
     io::{Read as _, Write as _},
@@ -18,13 +18,13 @@ use evenkeel_store::{
 };
 use parking_lot::{Condvar, Mutex};
 
-/// Where etcd serves that all tests of this process share.
+/// Returns the address of the etcd that all tests in this process share, and starts it on first use.
 pub fn shared() -> SocketAddr {
     static SHARED: OnceLock<Etcd> = OnceLock::new();
     SHARED.get_or_init(Etcd::start).address
 }
 
-/// An etcd of one member. It ends with this process, or before.
+/// A single-member etcd. It is killed when this value is dropped or the process exits.
 pub struct Etcd {
     pub address: SocketAddr,
     guard: std::process::Child,
@@ -35,7 +35,7 @@ impl Etcd {
         Self::start_with("http", &[])
     }
 
-    /// One that speaks `http` or `https`, with further flags.
+    /// Starts an etcd that serves `http` or `https`, with extra flags.
     pub fn start_with(scheme: &str, flags: &[&str]) -> Self {
         if Command::new("etcd")
             .arg("--version")
@@ -47,7 +47,7 @@ impl Etcd {
             // tests/run.sh counts a test that panics with this message as skipped.
             panic!("SKIPPED: missing program: etcd");
         }
-        // Nothing here is to outlive the machine: memory is faster than a disk.
+        // The data need not be durable, so prefer tmpfs, which is faster than a disk.
         let shm = std::path::Path::new("/dev/shm");
         let dir = if shm.is_dir() {
             tempfile::tempdir_in(shm)
@@ -58,8 +58,8 @@ impl Etcd {
         let (address, peer) = (free(), free());
         let client = format!("{scheme}://{address}");
         let peer = format!("http://{peer}");
-        // The shell ends etcd and removes what it wrote when its standard input closes: when this process drops it, or is
-        // gone. What all tests of a process share is never dropped.
+        // The shell kills etcd and removes its data when stdin closes, which happens on drop or when this process exits. The
+        // shared instance is never dropped.
         let guard = Command::new("sh")
             .args([
                 "-c",
@@ -94,7 +94,7 @@ impl Etcd {
         Self { address, guard }
     }
 
-    /// Runs etcdctl against it.
+    /// Runs etcdctl against this server and asserts that it succeeds.
     pub fn ctl(&self, arguments: &[&str]) {
         let output = Command::new("etcdctl")
             .env("ETCDCTL_API", "3")
@@ -113,8 +113,8 @@ impl Drop for Etcd {
     }
 }
 
-/// An address that nobody listens on, with a port from below the range that the system gives to listeners and connections by
-/// itself: what another test starts meanwhile does not take it.
+/// Returns an unused local address. Its port is below the ephemeral range, so the kernel cannot give it to another test's socket
+/// in the meantime.
 pub fn free() -> SocketAddr {
     (0..100)
         .map(|_| SocketAddr::from((Ipv4Addr::LOCALHOST, rand::random_range(20_000..30_000))))
@@ -122,7 +122,7 @@ pub fn free() -> SocketAddr {
         .expect("a free port among a hundred")
 }
 
-/// Options for a prefix of its own.
+/// Returns etcd options with a unique key prefix.
 pub fn options_for(address: SocketAddr) -> EtcdOptions {
     static COUNT: AtomicUsize = AtomicUsize::new(0);
     let count = COUNT.fetch_add(1, Ordering::Relaxed);
@@ -134,7 +134,7 @@ pub fn options_for(address: SocketAddr) -> EtcdOptions {
     options
 }
 
-/// Opens a store, however long etcd takes to start.
+/// Opens a store, retrying for up to 30 s while etcd starts.
 pub async fn open(etcd: &EtcdOptions, options: &StoreOptions) -> Store {
     let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
     loop {
@@ -146,7 +146,7 @@ pub async fn open(etcd: &EtcdOptions, options: &StoreOptions) -> Store {
     }
 }
 
-/// Waits until writes are taken again.
+/// Waits until the store accepts writes again.
 pub async fn recovered(store: &Store) {
     let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
     loop {
@@ -159,7 +159,7 @@ pub async fn recovered(store: &Store) {
     }
 }
 
-/// Stands between a store and etcd, and cuts what goes through.
+/// A TCP proxy between a store and etcd that can drop or stall connections.
 pub struct Proxy {
     pub address: SocketAddr,
     state: Arc<State>,
@@ -168,10 +168,10 @@ pub struct Proxy {
 #[derive(Default)]
 struct State {
     connections: Mutex<Vec<TcpStream>>,
-    /// New connections are closed at once.
+    /// Whether new connections are closed immediately.
     down: AtomicBool,
     ended: AtomicBool,
-    /// Connections stay, and nothing goes through.
+    /// Whether forwarding is paused while connections stay open.
     silent: Mutex<bool>,
     speaks: Condvar,
 }
@@ -223,20 +223,20 @@ impl Proxy {
         Self { address, state }
     }
 
-    /// Cuts every connection; new ones are served.
+    /// Closes all current connections. New connections are still accepted.
     pub fn cut(&self) {
         for connection in self.state.connections.lock().drain(..) {
             let _ = connection.shutdown(Shutdown::Both);
         }
     }
 
-    /// Lets nothing through, without a word to either side, or lets it go on.
+    /// Pauses or resumes forwarding without closing connections, like a network partition.
     pub fn set_silent(&self, silent: bool) {
         *self.state.silent.lock() = silent;
         self.state.speaks.notify_all();
     }
 
-    /// Cuts every connection, and new ones, or lets them through again.
+    /// Closes all current connections, and starts or stops rejecting new ones.
     pub fn set_down(&self, down: bool) {
         self.state.down.store(down, Ordering::Release);
         self.cut();

@@ -1,13 +1,13 @@
-//! Where a store can live: every engine, for the tests that all of them must pass.
+//! Test backends for every storage engine, for the tests that all engines must pass.
 
 use evenkeel_store::{Store, StoreOptions};
 
-/// An engine, and what a store on it keeps between two openings.
+/// A storage engine, with the location where its data persists when the store is reopened.
 pub enum Home {
-    /// Keeps nothing.
+    /// The in-memory engine, which persists nothing.
     Memory,
     Embedded(tempfile::TempDir),
-    /// A prefix in the etcd of this process, reached through a proxy.
+    /// A prefix in the shared test etcd, reached through a proxy.
     #[cfg(feature = "etcd")]
     Etcd {
         options: Box<evenkeel_store::engine::etcd::EtcdOptions>,
@@ -20,11 +20,11 @@ impl Home {
         Self::Embedded(tempfile::tempdir().expect("a directory"))
     }
 
-    /// `None` in a build without that engine.
+    /// Returns an etcd backend, or `None` in a build without the `etcd` feature.
     #[cfg(feature = "etcd")]
     #[expect(
         clippy::unnecessary_wraps,
-        reason = "a build without the engine has none"
+        reason = "a build without the etcd feature returns `None`"
     )]
     pub fn etcd() -> Option<Self> {
         let proxy = super::etcd::Proxy::before(super::etcd::shared());
@@ -39,7 +39,7 @@ impl Home {
         None
     }
 
-    /// One of each, empty.
+    /// Returns one empty backend per engine.
     pub fn all() -> Vec<Self> {
         let kept = [Self::Memory, Self::embedded()].into_iter();
         kept.chain(Self::etcd()).collect()
@@ -54,12 +54,12 @@ impl Home {
         }
     }
 
-    /// Whether what is written is there when the store is opened again.
+    /// Returns whether durable writes survive reopening the store.
     pub fn keeps(&self) -> bool {
         !matches!(self, Self::Memory)
     }
 
-    /// Whether a renewal is there too.
+    /// Returns whether volatile writes survive reopening the store.
     pub fn keeps_renewals(&self) -> bool {
         matches!(self, Self::Embedded(_))
     }
@@ -73,7 +73,7 @@ impl Home {
         }
     }
 
-    /// Cuts the connections of a store, where it has any, and waits until writes are taken again.
+    /// Drops the store's connections, if it has any, and waits until it accepts writes again.
     #[cfg_attr(
         not(feature = "etcd"),
         expect(clippy::unused_async, reason = "the other engines wait for nothing")
@@ -89,13 +89,13 @@ impl Home {
     }
 }
 
-/// A store and where it lives.
+/// An open store and its backend.
 pub struct Opened {
     pub store: Store,
     pub home: Home,
 }
 
-/// An empty store on each engine, with its name.
+/// Opens an empty store on each engine, and returns it with the engine's name.
 pub async fn engines(options: StoreOptions) -> Vec<(&'static str, Opened)> {
     let mut opened = Vec::new();
     for home in Home::all() {

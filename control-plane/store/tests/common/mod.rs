@@ -1,4 +1,4 @@
-//! Small objects for the tests.
+//! Fixtures and helpers for the store tests.
 #![allow(dead_code, reason = "each test file uses a part")]
 
 #[cfg(feature = "etcd")]
@@ -28,7 +28,7 @@ pub fn lease(name: &str) -> Key {
     Key::new(leases(), Some("karmada-cluster"), name)
 }
 
-/// An encoded object that holds a value.
+/// Returns an encoded Pod with a `value` field.
 pub fn body(name: &str, value: &str) -> Body {
     let before = r#"{"apiVersion":"v1","kind":"Pod","metadata":{"#;
     let json = format!(r#"{before}"name":"{name}"}},"value":"{value}"}}"#);
@@ -63,7 +63,7 @@ pub fn delete(key: &Key, at: Revision) -> Write {
     }
 }
 
-/// What an object holds.
+/// Returns the `value` field of an encoded object.
 pub fn value(json: &[u8]) -> String {
     let object: serde_json::Value = serde_json::from_slice(json).expect("stored JSON");
     object["value"].as_str().expect("a value").to_owned()
@@ -77,7 +77,7 @@ pub fn all() -> Scope {
     Scope::all(pods())
 }
 
-/// Creates an object, whatever its name, and returns its revision.
+/// Creates an object and returns its revision.
 pub async fn created(store: &Store, key: &Key, value: &str) -> Revision {
     commit_one(store, create(key, value)).await
 }
@@ -86,7 +86,7 @@ pub async fn commit_one(store: &Store, write: Write) -> Revision {
     store.commit(vec![write]).await.expect("a commit")[0].revision
 }
 
-/// The next event, which must come soon.
+/// Returns the next event. Panics if none arrives within 10 s.
 pub async fn next(watch: &mut Watch) -> Event {
     tokio::time::timeout(Duration::from_secs(10), watch.next())
         .await
@@ -95,7 +95,7 @@ pub async fn next(watch: &mut Watch) -> Event {
         .expect("no lag")
 }
 
-/// Kind, path and value of an event, for comparisons.
+/// Formats the kind, path and value of an event for comparison.
 pub fn told(event: &Event) -> String {
     format!(
         "{:?} {} {}",

@@ -1,4 +1,4 @@
-//! Backups: copies of all tables as they stand in one snapshot; and what makes a store of such a copy.
+//! Backups, which copy all tables from one snapshot, and their verification during a restore.
 
 use std::{
     path::{Path, PathBuf},
@@ -16,17 +16,17 @@ use super::{
 };
 use crate::{OpenError, Revision, StoreOptions, engine::EngineError};
 
-/// Rows that are copied with one commit: bounds the memory that a backup takes.
+/// The number of rows copied per commit, which bounds the memory use of a backup.
 const ROWS: usize = 500;
 
-/// Pages that a copy caches, in bytes.
+/// The page cache size of the backup file, in bytes.
 const CACHE: usize = 4 << 20;
 
-/// Copies everything to a new file, which appears under its name when it is whole.
+/// Copies the database to a new file, which appears under its final name only when it is complete.
 pub(super) fn backup(database: &Database, to: &Path) -> Result<Revision, EngineError> {
     if to.try_exists().map_err(EngineError::failed)? {
         return Err(EngineError::failed(format!(
-            "{} exists already: name a new file",
+            "{} already exists: choose a new file name for the backup",
             to.display()
         )));
     }
@@ -38,7 +38,7 @@ pub(super) fn backup(database: &Database, to: &Path) -> Result<Revision, EngineE
         Ok(revision)
     });
     if copied.is_err() {
-        // It may not be there; the error that matters is the first one.
+        // The file may not exist, and the original error is the one to report.
         let _ = std::fs::remove_file(&partial);
     }
     copied
@@ -58,13 +58,13 @@ fn copy(database: &Database, to: &Path) -> Result<Revision, EngineError> {
         let number = |name| {
             open::stored_number(&meta, name)?
                 .map(Revision)
-                .ok_or_else(|| redb::Error::Corrupted(format!("no {name} is stored")))
+                .ok_or_else(|| redb::Error::Corrupted(format!("the meta table has no {name}")))
         };
         let revision = number("revision")?;
         table(&snapshot, &copy, OBJECTS)?;
         table(&snapshot, &copy, DELETIONS)?;
         table(&snapshot, &copy, STATE)?;
-        // Last, so that a copy that is not whole is no store.
+        // Write the metadata last, so that an incomplete copy is not a valid store.
         let transaction = copy.begin_write()?;
         write_meta(&transaction, revision, number("floor")?)?;
         transaction.commit()?;
@@ -98,11 +98,9 @@ fn table<K: Key + 'static, V: Value + 'static>(
     }
 }
 
-/// Reads a copied file entirely, and takes its revision ahead by `gap`. Returns the new revision and the number of
-/// objects.
+/// Verifies every object in a copy of a backup and bumps its revision by `gap`. Returns the new revision and the object count.
 ///
-/// Nothing before the new revision is known any more: clients may hold revisions that were given out after the
-/// backup was made.
+/// All history before the new revision is discarded, because clients may hold revisions that were issued after the backup.
 pub(crate) fn verify_and_advance(
     path: &Path,
     options: &StoreOptions,

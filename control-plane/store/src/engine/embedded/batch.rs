@@ -1,4 +1,4 @@
-//! What shares one commit: the transactions, what they change, and the answers.
+//! Group commit batches: their transactions, the resulting changes and the replies.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::{
     engine::{Applied, EngineError, TransactError},
 };
 
-/// What shares one commit.
+/// The transactions and state blobs that share one commit.
 #[derive(Default)]
 pub(super) struct Batch {
     pub transactions: Vec<Transaction>,
@@ -25,11 +25,11 @@ pub(super) struct Batch {
 pub(super) struct Transaction {
     pub writes: Vec<Write>,
     pub reply: Reply<Vec<Arc<Object>>, TransactError>,
-    /// How many changes it made, or which precondition did not hold.
+    /// The number of changes applied, or the key whose precondition failed.
     pub outcome: Result<usize, crate::Key>,
 }
 
-/// The changes of a commit, and how far it came.
+/// The changes of one commit, with the resulting revision and deletion floor.
 pub(super) struct Made {
     pub changes: Vec<Applied>,
     pub revision: Revision,
@@ -45,7 +45,7 @@ impl Batch {
             .count() as u64
     }
 
-    /// `objects` are those of all transactions, one after the other.
+    /// Replies to every request in the batch. `objects` is the concatenation of the results of all transactions.
     pub fn answer(self, objects: Vec<Arc<Object>>) {
         let mut objects = objects.into_iter();
         for transaction in self.transactions {
@@ -73,7 +73,7 @@ impl Batch {
 pub(super) type ObjectsTable<'a> = Table<'a, &'static [u8], &'static [u8]>;
 pub(super) type DeletionsTable<'a> = Table<'a, u64, &'static [u8]>;
 
-/// Makes one transaction, or says whose precondition does not hold.
+/// Applies one transaction to the tables. Returns the number of changes, or the key whose precondition failed.
 pub(super) fn apply(
     objects: &mut ObjectsTable<'_>,
     deletions: &mut DeletionsTable<'_>,

@@ -1,24 +1,24 @@
-//! The commit delay: how long the writer lets a batch gather.
+//! The commit delay, during which the writer lets a larger batch accumulate.
 //!
-//! A commit costs the processor more than the few writes in it. On a fast disk a steady stream of writes would have one for every
-//! two or three of them, and keep a core busy with that. Whoever writes alone, or in a short burst, never waits.
+//! A commit costs more CPU than the few writes in it. On a fast disk, a steady stream of writes would cause one commit per two or
+//! three writes and keep a core busy. A single writer or a short burst is never delayed.
 
 use std::time::Duration;
 
-/// So many commits in a row that found the next write waiting are a steady stream.
+/// The number of consecutive commits with a write already queued that counts as sustained load.
 const STEADY: u8 = 32;
-/// A commit of so many transactions is worth its cost.
+/// The number of transactions at which a batch is large enough to need no delay.
 const WORTHWHILE: usize = 16;
 const LONGEST: Duration = Duration::from_millis(5);
 
-/// See the [module](self).
+/// Detects sustained load and computes the delay between commits.
 #[derive(Default)]
 pub(super) struct Delay {
     pressure: u8,
 }
 
 impl Delay {
-    /// The pause after a commit that `took` so long, when so many requests are `waiting` at its end.
+    /// Returns the delay after a commit of `transactions` that lasted `took`, with `waiting` requests queued at its end.
     pub fn after(&mut self, took: Duration, transactions: usize, waiting: usize) -> Duration {
         self.pressure = match waiting {
             0 => self.pressure.saturating_sub(2),

@@ -1,4 +1,4 @@
-//! The file under redb, with the counts of what it costs.
+//! The file backend for redb, instrumented with I/O counters.
 
 use std::{
     fs::{File, OpenOptions, TryLockError},
@@ -13,12 +13,12 @@ use std::{
 
 use redb::{BackendError, DatabaseError, StorageBackend, backends::FileBackend};
 
-/// What was asked of the operating system.
+/// The I/O counters and fsync status of the store file.
 #[derive(Debug, Default)]
 pub(super) struct Costs {
     pub fsyncs: AtomicU64,
     pub written_bytes: AtomicU64,
-    /// Whether it failed to put data on disk since everything was last written.
+    /// Whether an fsync has failed since the file was last rewritten in full.
     pub unsynced: AtomicBool,
     #[cfg(test)]
     pub syncs_that_fail: AtomicU64,
@@ -26,22 +26,22 @@ pub(super) struct Costs {
 
 #[cfg(test)]
 impl Costs {
-    /// A disk that fails when a test wants it to.
+    /// Injects an fsync error while `syncs_that_fail` is above zero.
     fn pretend(&self) -> Result<(), io::Error> {
         let left = &self.syncs_that_fail;
         left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
             left.checked_sub(1)
         })
-        .map_or(Ok(()), |_| Err(io::Error::other("the disk is ill")))
+        .map_or(Ok(()), |_| Err(io::Error::other("injected fsync failure")))
     }
 }
 
-/// Writes a file over with what it holds. Once the system failed to put data on disk it takes that for done: nothing but
-/// another write brings it there, and until then a loss of power undoes what reads show. Fails while somebody else has the
-/// file, whose writes this would undo.
+/// Rewrites a file with its own content and syncs it. After a failed fsync the kernel marks the dirty pages clean, so only
+/// a new write gets them to disk; until then a power loss can undo data that reads return. Fails if the file is locked, because
+/// the rewrite could undo the writes of the lock holder.
 pub(super) fn write_again(path: &Path) -> io::Result<()> {
     let mut file = OpenOptions::new().read(true).write(true).open(path)?;
-    // The lock that redb takes too, where there are any. It goes with the file.
+    // Take the same lock as redb, on platforms that have file locks. Closing the file releases it.
     if matches!(file.try_lock(), Err(TryLockError::WouldBlock)) {
         return Err(io::ErrorKind::ResourceBusy.into());
     }
@@ -57,7 +57,7 @@ pub(super) fn write_again(path: &Path) -> io::Result<()> {
     }
 }
 
-/// A file that counts.
+/// A redb storage backend that counts fsyncs and written bytes.
 #[derive(Debug)]
 pub(super) struct CountedFile {
     file: FileBackend,

@@ -1,4 +1,4 @@
-//! What is in the file, and how it is encoded. All numbers are little-endian.
+//! The on-disk format of the embedded store. All numbers are little-endian.
 //!
 //! | table | key | value |
 //! |---|---|---|
@@ -7,9 +7,9 @@
 //! | `deletions` | revision | length of the key (u32), key, then as in `objects` |
 //! | `state` | name | a blob |
 //!
-//! There is no log of changes: a live object knows the revision of its last change, so what changed since a revision
-//! can be told from `objects` and `deletions`. A write thus touches two leaves: the object's, and that of `meta`,
-//! which a whole group commit shares.
+//! There is no change log. Each live object carries the revision of its last change, so `objects` and `deletions` are enough to
+//! find what changed since a revision. A write therefore touches two B-tree leaves: the object's, and the `meta` leaf, which is
+//! shared by the whole group commit.
 
 use std::sync::Arc;
 
@@ -28,12 +28,12 @@ pub(super) const MAGIC: &[u8] = b"evenkeel store";
 
 const HEADER: usize = 8 + 8 + 4;
 
-/// A value that cannot be one.
+/// A stored key or value that cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct Malformed(pub &'static str);
 
-/// What a write needs to know of the object that stands there.
+/// The create and modification revisions of a stored object, which a write reads without decoding the JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Head {
     pub created: Revision,
@@ -50,7 +50,7 @@ pub(super) fn encode_key(key: &Key) -> Vec<u8> {
 }
 
 pub(super) fn decode_key(bytes: &[u8]) -> Result<Key, Malformed> {
-    let text = std::str::from_utf8(bytes).map_err(|_| Malformed("a key is not text"))?;
+    let text = std::str::from_utf8(bytes).map_err(|_| Malformed("a key is not valid UTF-8"))?;
     let (resource, path) = text
         .split_once('\0')
         .ok_or(Malformed("a key has no resource"))?;
@@ -63,7 +63,7 @@ pub(super) fn decode_key(bytes: &[u8]) -> Result<Key, Malformed> {
     })
 }
 
-/// How long the value of an object is.
+/// Returns the length of an object's encoded value.
 pub(super) fn object_len(object: &Object) -> usize {
     HEADER + object.body().map(<[u8]>::len).iter().sum::<usize>()
 }
@@ -73,7 +73,7 @@ pub(super) fn encode_object(object: &Object, out: &mut [u8]) {
     let [before, behind] = object.body();
     out[..8].copy_from_slice(&object.created.0.to_le_bytes());
     out[8..16].copy_from_slice(&object.revision.0.to_le_bytes());
-    // Bodies are far smaller than 4 GiB: redb takes none above 3 GiB.
+    // The offset fits in a u32, because redb rejects values above 3 GiB.
     let version_at = u32::try_from(before.len()).unwrap_or(u32::MAX);
     out[16..HEADER].copy_from_slice(&version_at.to_le_bytes());
     out[HEADER..HEADER + before.len()].copy_from_slice(before);
@@ -97,11 +97,11 @@ pub(super) fn decode_object(
         .get(16..HEADER)
         .and_then(|bytes| bytes.try_into().ok())
         .map(u32::from_le_bytes)
-        .ok_or(Malformed("an object is cut off"))? as usize;
+        .ok_or(Malformed("an object is truncated"))? as usize;
     let json = &value[HEADER..];
-    // The brace of `metadata` is before the revision, and a quote behind it.
+    // The revision offset must come right after the opening brace of `metadata`.
     if version_at == 0 || json.get(version_at - 1) != Some(&b'{') {
-        return Err(Malformed("the place of an object's revision is wrong"));
+        return Err(Malformed("an object has an invalid resourceVersion offset"));
     }
     let attributes = (options.attributes)(&key.resource, json);
     let body = Body {
@@ -112,7 +112,7 @@ pub(super) fn decode_object(
     Ok(Object::assemble(key, body, head.revision, head.created))
 }
 
-/// A deletion: the key, and the last state with the deletion's revision.
+/// Encodes a deletion: the key, then the last state with the revision of the deletion.
 pub(super) fn encode_deletion(key: &[u8], value: &[u8], revision: Revision) -> Vec<u8> {
     let key_len = u32::try_from(key.len()).unwrap_or(u32::MAX);
     let mut bytes = Vec::with_capacity(4 + key.len() + value.len());
@@ -130,7 +130,7 @@ pub(super) fn decode_deletion(
     value: &[u8],
     options: &StoreOptions,
 ) -> Result<Arc<Object>, Malformed> {
-    const CUT: Malformed = Malformed("a deletion is cut off");
+    const CUT: Malformed = Malformed("a deletion is truncated");
     let (len, rest) = value.split_first_chunk::<4>().ok_or(CUT)?;
     let (key, value) = rest
         .split_at_checked(u32::from_le_bytes(*len) as usize)
@@ -143,5 +143,5 @@ pub(super) fn number(value: &[u8], at: usize) -> Result<u64, Malformed> {
         .get(at..at + 8)
         .and_then(|bytes| bytes.try_into().ok())
         .map(u64::from_le_bytes)
-        .ok_or(Malformed("a number is cut off"))
+        .ok_or(Malformed("a number is truncated"))
 }

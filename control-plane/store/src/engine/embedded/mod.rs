@@ -1,9 +1,9 @@
-//! The engine in one file, on redb: one writer, group commit. A transaction is acknowledged when it is on disk, so it
-//! survives kill -9 and the loss of power.
+//! The embedded engine: one redb file, one writer thread and group commit. A transaction is acknowledged only after fsync,
+//! so it survives kill -9 and power loss.
 //!
-//! `layout` says what is in the file, `file` counts what it costs, `open` makes, checks and locks it, `writer` is the
-//! thread that writes a `batch` at a time, `delay` says how long one gathers, `mend` opens the file again after a fault of
-//! the disk, and `copy` makes backups.
+//! `layout` defines the file format, `file` counts I/O, and `open` creates, validates and locks the file. `writer` is the thread
+//! that commits one `batch` at a time, and `delay` decides how long a batch accumulates. `recovery` reopens the file after a disk
+//! error, and `backup` writes backups.
 
 mod backup;
 mod batch;
@@ -44,7 +44,7 @@ use super::{
 };
 use crate::{Object, OpenError, Revision, StoreOptions, Write};
 
-/// See the [module](self).
+/// The storage engine that keeps the store in a local redb file.
 pub struct EmbeddedEngine {
     requests: mpsc::Sender<Request>,
     writer: Thread,
@@ -55,12 +55,12 @@ pub struct EmbeddedEngine {
 }
 
 impl EmbeddedEngine {
-    /// Opens `dir/store.redb`, or makes it.
+    /// Opens or creates `dir/store.redb`.
     pub async fn open(dir: &Path, options: &StoreOptions) -> Result<Self, OpenError> {
         let dir = dir.to_owned();
         let options = options.clone();
         let path = dir.join(FILE_NAME);
-        // A damaged file may make redb panic; that ends here too.
+        // redb can panic on a damaged file. The panic is reported as damage.
         let opened = tokio::task::spawn_blocking(move || Self::open_blocking(&dir, options)).await;
         opened.unwrap_or_else(|panic| Err(damaged(&path, format!("it cannot be read ({panic})"))))
     }
@@ -71,7 +71,7 @@ impl EmbeddedEngine {
         let shared = Arc::new(Shared::default());
         let database = Arc::new(opened.database);
         *shared.database.write() = Arc::downgrade(&database);
-        // Twice the transactions: those are bounded by their own count, and the rest are few.
+        // Transactions have their own limit and other requests are few, so twice that limit is enough.
         let (sender, requests) =
             mpsc::channel(options.max_pending_writes.saturating_mul(2).max(16));
         let writer = Writer {
@@ -130,7 +130,7 @@ impl EmbeddedEngine {
         }
     }
 
-    /// The same, where there is no use in waiting for a store that takes no writes.
+    /// Sends a request to the writer, but fails fast if the store currently rejects writes.
     async fn ask_if_sound<T>(
         &self,
         request: impl FnOnce(Reply<T, EngineError>) -> Request,
@@ -141,17 +141,18 @@ impl EmbeddedEngine {
         }
     }
 
-    /// Why the writer is not there.
+    /// Returns the reason why the writer thread has exited.
     fn gone(&self) -> EngineError {
         if self.closed.load(Ordering::Acquire) {
             return EngineError::Closed;
         }
         let failure = self.shared.failure.read().clone();
-        failure
-            .unwrap_or_else(|| EngineError::failed("the writer of the store stopped; see the log"))
+        failure.unwrap_or_else(|| {
+            EngineError::failed("the store's writer thread stopped; see the control plane log")
+        })
     }
 
-    /// Runs something that reads the file where it may block.
+    /// Runs a database read on tokio's blocking thread pool.
     async fn blocking<T: Send + 'static>(
         &self,
         read: impl FnOnce(&Database, &StoreOptions) -> Result<T, EngineError> + Send + 'static,
@@ -248,7 +249,7 @@ impl Engine for EmbeddedEngine {
                 self.ask_if_sound(|reply| Request::SetState { name, value, reply })
                     .boxed()
             }
-            // There is nobody to tell.
+            // An embedded store has no other replicas to broadcast to.
             Blob::Notice(_) => std::future::ready(Ok(())).boxed(),
         }
     }
@@ -265,7 +266,7 @@ impl Engine for EmbeddedEngine {
             }
             let (reply, answer) = oneshot::channel();
             if self.requests.send(Request::Close { reply }).await.is_ok() {
-                // It may be waiting for the disk.
+                // The writer may be parked in its recovery backoff.
                 self.writer.unpark();
                 let _ = answer.await;
             }
@@ -296,13 +297,13 @@ impl Engine for EmbeddedEngine {
             written_bytes: self.costs.written_bytes.load(Ordering::Relaxed),
             checkpointed: shared.checkpointed.load(Ordering::Relaxed),
             pending: shared.pending.load(Ordering::Relaxed),
-            // Nobody else can lead.
+            // An embedded store has one process, so no write is ever fenced.
             late: 0,
         }
     }
 }
 
-/// The pages follow each other while nothing is written: only the newest revision is kept.
+/// Reads one page of objects. Only the latest revision is stored, so a write between two pages fails with `Compacted`.
 fn range(
     database: &Database,
     options: &StoreOptions,
@@ -330,7 +331,7 @@ fn range(
     for entry in rest.by_ref().take(query.limit) {
         let (key, value) = entry.map_err(EngineError::failed)?;
         let mut key = layout::decode_key(key.value()).map_err(EngineError::failed)?;
-        // Neighbours share the name of their resource.
+        // Share one allocation of the resource name between consecutive keys.
         if let Some(last) = objects.last()
             && last.key.resource == key.resource
         {

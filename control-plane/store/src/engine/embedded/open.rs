@@ -1,4 +1,4 @@
-//! Making, checking and locking the file.
+//! Creation, validation and locking of the store file.
 
 use std::{
     fs::{File, OpenOptions},
@@ -18,10 +18,10 @@ use crate::{OpenError, Revision, StoreOptions, engine::FIRST_REVISION};
 /// The name of the file in the data directory.
 pub(crate) const FILE_NAME: &str = "store.redb";
 
-/// What a restore is called until it is complete.
+/// The name of the store file while a restore is in progress.
 pub(crate) const RESTORING_NAME: &str = "store.redb.restoring";
 
-/// A file that was found whole and ours.
+/// A store file that passed validation.
 pub(super) struct Opened {
     pub database: Database,
     pub revision: Revision,
@@ -42,7 +42,7 @@ pub(super) fn open(
         if restoring.exists() {
             return Err(damaged(
                 &restoring,
-                "a restore into this directory was interrupted; run it again",
+                "a restore into this directory was interrupted; run the restore again",
             ));
         }
         make(dir, &path, options)?;
@@ -50,8 +50,8 @@ pub(super) fn open(
     open_file(&path, options.engine_cache_bytes, costs)
 }
 
-/// Opens a file that is there. Every page is read and its checksum compared, so that damage is found now and not when
-/// an object is missed.
+/// Opens an existing store file. It verifies the checksum of every page, so that damage is detected at startup and not later as a
+/// missing object.
 pub(super) fn open_file(
     path: &Path,
     cache_bytes: usize,
@@ -67,7 +67,7 @@ pub(super) fn open_file(
         .map_err(|source| io_error(path, source))?
         .len();
     if len == 0 {
-        // redb would make a new database of it.
+        // redb would initialize an empty file as a new database.
         return Err(damaged(path, "the file is empty"));
     }
     look(path)?;
@@ -80,8 +80,8 @@ pub(super) fn open_file(
     })
 }
 
-/// Refuses what is not ours, or newer, before anything writes to it. What a crash left cannot be looked at before it
-/// is repaired.
+/// Rejects a foreign file or an unsupported format before anything writes to it. A file that needs crash repair cannot be opened
+/// read-only, so it is validated only after the repair.
 fn look(path: &Path) -> Result<(), OpenError> {
     match Database::builder().set_cache_size(0).open_read_only(path) {
         Ok(database) => check(path, &database).map(|_| ()),
@@ -106,12 +106,12 @@ fn database(
         .map_err(|error| refused(path, error))
 }
 
-/// Makes an empty store under another name first, so that a crash leaves a whole file or none.
+/// Creates an empty store under a temporary name and links it into place, so that a crash leaves a complete file or none.
 fn make(dir: &Path, path: &Path, options: &StoreOptions) -> Result<(), OpenError> {
     std::fs::create_dir_all(dir).map_err(|source| io_error(dir, source))?;
     let new = dir.join(format!("{FILE_NAME}.new-{}", std::process::id()));
     make_at(&new, options.engine_cache_bytes)?;
-    // Unlike a rename, a link does not replace what another process made meanwhile.
+    // Unlike a rename, a hard link does not replace a store that another process created meanwhile.
     let linked = std::fs::hard_link(&new, path);
     let removed = std::fs::remove_file(&new);
     match linked {
@@ -136,13 +136,13 @@ fn make_at(path: &Path, cache_bytes: usize) -> Result<(), OpenError> {
     made().map_err(|error| failed(path, error))
 }
 
-/// A new, empty database; what was there is gone.
+/// Creates an empty database, truncating any existing file.
 pub(super) fn new_file(path: &Path, cache_bytes: usize) -> Result<Database, OpenError> {
     let mut options = OpenOptions::new();
     options.read(true).write(true).create(true).truncate(true);
     #[cfg(unix)]
     {
-        // Secrets are in it.
+        // The store contains Secrets.
         use std::os::unix::fs::OpenOptionsExt as _;
         options.mode(0o600);
     }
@@ -165,7 +165,7 @@ pub(super) fn write_meta(
     Ok(())
 }
 
-/// Whether it is ours, and of a format that we know.
+/// Validates the magic value and the format version, and returns the stored revision and floor.
 fn check(path: &Path, database: &impl ReadableDatabase) -> Result<(Revision, Revision), OpenError> {
     let transaction = database
         .begin_read()
@@ -173,7 +173,7 @@ fn check(path: &Path, database: &impl ReadableDatabase) -> Result<(Revision, Rev
     let meta = match transaction.open_table(META) {
         Ok(meta) => meta,
         Err(TableError::Storage(error)) => return Err(failed(path, error.into())),
-        Err(_) => return Err(foreign(path, "a database of another program")),
+        Err(_) => return Err(foreign(path, "the database belongs to another program")),
     };
     let value = |name| {
         meta.get(name)
@@ -181,12 +181,12 @@ fn check(path: &Path, database: &impl ReadableDatabase) -> Result<(Revision, Rev
             .map_err(|error| failed(path, error.into()))
     };
     if value("magic")?.as_deref() != Some(MAGIC) {
-        return Err(foreign(path, "a database of another program"));
+        return Err(foreign(path, "the database belongs to another program"));
     }
     let format = value("format")?
         .and_then(|bytes| bytes.try_into().ok())
         .map(u32::from_le_bytes)
-        .ok_or_else(|| damaged(path, "it has no format"))?;
+        .ok_or_else(|| damaged(path, "the meta table has no format version"))?;
     if format != FORMAT {
         return Err(OpenError::Format {
             path: path.to_owned(),
@@ -198,12 +198,12 @@ fn check(path: &Path, database: &impl ReadableDatabase) -> Result<(Revision, Rev
         stored_number(&meta, name)
             .map_err(|error| damaged(path, error))?
             .map(Revision)
-            .ok_or_else(|| damaged(path, format!("it has no {name}")))
+            .ok_or_else(|| damaged(path, format!("the meta table has no {name}")))
     };
     Ok((number("revision")?, number("floor")?))
 }
 
-/// A number of the `meta` table.
+/// Reads a number from the `meta` table.
 pub(super) fn stored_number(
     meta: &impl ReadableTable<&'static str, &'static [u8]>,
     name: &str,
@@ -216,7 +216,7 @@ pub(super) fn stored_number(
         .map_err(|Malformed(what)| redb::Error::Corrupted(what.into()))
 }
 
-/// Makes what was renamed or linked in a directory last.
+/// Syncs a directory, which makes renames and links in it durable.
 pub(crate) fn sync_dir(dir: &Path) -> Result<(), OpenError> {
     File::open(dir)
         .and_then(|dir| dir.sync_all())
@@ -232,7 +232,7 @@ fn refused(path: &Path, error: DatabaseError) -> OpenError {
         }
         DatabaseError::UpgradeRequired(version) => damaged(
             path,
-            format!("its file format {version} is older than any that Evenkeel wrote"),
+            format!("its redb file format {version} is older than any that Evenkeel has used"),
         ),
         DatabaseError::Storage(error) => failed(path, error.into()),
         other => damaged(path, other),
@@ -255,14 +255,14 @@ pub(crate) fn io_error(path: &Path, source: io::Error) -> OpenError {
         io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
             OpenError::NotWritable { path, source }
         }
-        io::ErrorKind::UnexpectedEof => damaged(&path, "the file is cut off"),
+        io::ErrorKind::UnexpectedEof => damaged(&path, "the file is truncated"),
         _ => OpenError::Io { path, source },
     }
 }
 
 #[expect(
     clippy::needless_pass_by_value,
-    reason = "texts and errors alike, most of them made on the spot"
+    reason = "accepts both strings and errors, most of which are temporaries"
 )]
 pub(crate) fn damaged(path: &Path, reason: impl ToString) -> OpenError {
     OpenError::Damaged {
@@ -273,7 +273,7 @@ pub(crate) fn damaged(path: &Path, reason: impl ToString) -> OpenError {
 
 #[expect(
     clippy::needless_pass_by_value,
-    reason = "texts and errors alike, most of them made on the spot"
+    reason = "accepts both strings and errors, most of which are temporaries"
 )]
 fn foreign(path: &Path, reason: impl ToString) -> OpenError {
     OpenError::Foreign {
@@ -282,7 +282,7 @@ fn foreign(path: &Path, reason: impl ToString) -> OpenError {
     }
 }
 
-/// Storage errors of a file that is being read.
+/// Converts a redb error from reading `path` into an [`OpenError`].
 pub(super) fn read_error(path: &Path, error: impl Into<redb::Error>) -> OpenError {
     failed(path, error.into())
 }

@@ -1,6 +1,6 @@
-//! After a commit that failed: a full disk, a fault of the disk. redb refuses everything from then on, and has to be opened
-//! again, which checks every page and finds the failed commit made as a whole or not at all. What was acknowledged
-//! before it is on disk either way.
+//! Recovery after a failed commit, for example on a full or faulty disk. redb rejects all operations from then on until it
+//! is reopened. Reopening verifies every page and finds the failed commit either fully applied or absent. Earlier acknowledged
+//! commits are on disk in both cases.
 
 use std::{
     path::PathBuf,
@@ -25,18 +25,18 @@ use crate::{
     engine::{Blob, EngineError},
 };
 
-/// Before the file is opened again for the first time. It doubles until a commit succeeds.
+/// The backoff before the first attempt to reopen the file. It doubles until a commit succeeds.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(8);
 
-/// Where the file is, and how it is opened.
+/// The path and settings needed to reopen the store file.
 pub(super) struct Home {
     pub path: PathBuf,
     pub cache_bytes: usize,
     pub costs: Arc<Costs>,
 }
 
-/// The file, open again.
+/// The reopened database and the state read from it.
 struct Mended {
     database: Database,
     revision: Revision,
@@ -45,7 +45,7 @@ struct Mended {
 }
 
 impl Home {
-    /// `acknowledged` is the revision of the last commit that succeeded, and `doubtful` what the one after it tried.
+    /// Reopens the file. Its revision must be `acknowledged` (the last successful commit) or that of the `in_doubt` commit.
     fn open_again(
         &self,
         acknowledged: Revision,
@@ -61,7 +61,7 @@ impl Home {
             return Err(damaged(
                 &self.path,
                 format!(
-                    "it stands at revision {}, and {acknowledged} was the last that this process wrote",
+                    "the file is at revision {}, but this process last committed revision {acknowledged}",
                     opened.revision
                 ),
             ));
@@ -78,7 +78,7 @@ impl Home {
 }
 
 impl Writer {
-    /// Opens the file again, as often as it takes. `false`: nobody waits for it any more, or it is not what it was.
+    /// Retries reopening the file with backoff. Returns `false` if the store is closing or the file is unusable.
     pub fn mend(
         &mut self,
         failure: &EngineError,
@@ -106,12 +106,12 @@ impl Writer {
             }
             match self.home.open_again(self.revision, doubtful.as_ref()) {
                 Ok(mended) => break mended,
-                // Whoever makes a backup may still hold the file.
+                // A running backup may still hold the file lock.
                 Err(error @ (OpenError::Io { .. } | OpenError::Locked { .. })) => {
-                    tracing::warn!(%error, "the store cannot be opened again yet");
+                    tracing::warn!(%error, "failed to reopen the store; retrying");
                 }
                 Err(error) => {
-                    tracing::error!(%error, "the store cannot go on");
+                    tracing::error!(%error, "failed to reopen the store; the error is permanent");
                     *self.shared.failure.write() = Some(EngineError::failed(error));
                     return false;
                 }
@@ -134,7 +134,7 @@ impl Writer {
         *self.shared.database.write() = Arc::downgrade(&database);
         self.database = Some(database);
         *self.shared.failure.write() = None;
-        tracing::info!("the store is open again and takes writes");
+        tracing::info!("store reopened and accepting writes");
         true
     }
 }
@@ -166,7 +166,7 @@ mod tests {
         store.commit(vec![write]).await.map(drop)
     }
 
-    /// A store on a disk that fails to sync as often as the number says.
+    /// Opens a store and returns it with the handle that injects fsync failures.
     async fn open(dir: &Path) -> (Store, Arc<Costs>) {
         let options = StoreOptions::without_attributes();
         let engine = EmbeddedEngine::open(dir, &options).await.unwrap();
@@ -182,10 +182,10 @@ mod tests {
             }
         };
         let waited = tokio::time::timeout(Duration::from_secs(30), well).await;
-        waited.expect("the store is open again");
+        waited.expect("the store recovers");
     }
 
-    /// Regression: one commit that failed ended all writes until the process was started anew.
+    /// Writes must resume after a failed commit without a restart of the process.
     #[tokio::test]
     async fn a_failed_commit_is_seen_as_it_came_out_and_others_follow() {
         let dir = tempfile::tempdir().unwrap();
@@ -193,7 +193,7 @@ mod tests {
         create(&store, "before").await.unwrap();
         let (_, mut watch) = store.list_and_watch(&crate::Scope::all(Resource::new("", "things")));
 
-        // All of it was written when the sync failed: it is there after all, and told like any other.
+        // The data was fully written before the fsync failed, so recovery finds the commit and publishes its event.
         costs.syncs_that_fail.store(1, Ordering::Relaxed);
         create(&store, "doubtful").await.unwrap_err();
         create(&store, "refused").await.unwrap_err();
@@ -230,10 +230,12 @@ mod tests {
         costs.syncs_that_fail.store(u64::MAX, Ordering::Relaxed);
         create(&store, "a").await.unwrap_err();
         let closed = tokio::time::timeout(Duration::from_millis(900), store.close()).await;
-        closed.expect("at once").unwrap();
+        closed
+            .expect("close does not wait for the recovery backoff")
+            .unwrap();
     }
 
-    /// Whoever runs the store has to end then, for only a new start can tell what is the matter.
+    /// If the file was replaced, the process must exit, because only a fresh start can diagnose the file.
     #[tokio::test]
     async fn a_file_that_is_not_what_it_was_ends_the_store() {
         let dir = tempfile::tempdir().unwrap();
@@ -247,9 +249,9 @@ mod tests {
         create(&store, "d").await.unwrap_err();
         std::fs::rename(copy, dir.path().join(open::FILE_NAME)).unwrap();
         let ended = tokio::time::timeout(Duration::from_secs(30), store.ended()).await;
-        let why = ended.expect("an end").to_string();
+        let why = ended.expect("the store fails permanently").to_string();
         assert!(
-            why.contains("was the last that this process wrote"),
+            why.contains("this process last committed revision"),
             "{why}"
         );
         create(&store, "e").await.unwrap_err();

@@ -1,7 +1,7 @@
-//! The one writer: a thread that makes whatever waits durable with one commit, then tells the cache, then whoever
-//! waited. While it is on disk the next batch gathers, so batches grow with the load; see also [`Delay`].
+//! The single writer thread. It commits the queued requests as one batch, updates the cache and then replies. The next batch
+//! accumulates during the fsync, so batches grow with load; see also [`CommitDelay`].
 //!
-//! A commit that fails ends the use of the open file, but not the writer: see [`mend`](super::mend).
+//! After a failed commit the writer closes the file and reopens it: see [`recovery`](super::recovery).
 
 use std::{
     collections::VecDeque,
@@ -34,7 +34,7 @@ use crate::{
 
 pub(super) type Reply<T, E> = oneshot::Sender<Result<T, E>>;
 
-/// What the writer is asked for.
+/// A request to the writer thread.
 pub(super) enum Request {
     Transact {
         writes: Vec<Write>,
@@ -55,14 +55,14 @@ pub(super) enum Request {
     },
 }
 
-/// What the writer and the handle share.
+/// The state shared between the writer thread and the engine handle.
 #[derive(Default)]
 pub(super) struct Shared {
-    /// The writer holds it; when that ends, or mends it, the file is let go of.
+    /// A weak reference, so that the file is released when the writer exits or starts recovery.
     pub database: RwLock<Weak<Database>>,
     pub sink: RwLock<Option<Arc<dyn Sink>>>,
     pub failure: RwLock<Option<EngineError>>,
-    /// Deletions up to this revision may be forgotten.
+    /// The revision up to which deletions may be discarded.
     pub floor: AtomicU64,
     pub transactions: AtomicU64,
     pub commits: AtomicU64,
@@ -72,43 +72,43 @@ pub(super) struct Shared {
 }
 
 pub(super) struct Writer {
-    /// Not there while the file has to be opened again.
+    /// `None` during recovery.
     pub database: Option<Arc<Database>>,
     pub home: Home,
-    /// The attempts to reopen the file since the last successful write.
+    /// The number of attempts to reopen the file since the last successful commit.
     pub recovery_attempts: u32,
     pub shared: Arc<Shared>,
     pub requests: mpsc::Receiver<Request>,
     pub revision: Revision,
-    /// The floor that is on disk.
+    /// The deletion floor that is stored on disk.
     pub floor: u64,
     pub max_batch_writes: usize,
     pub max_batch_bytes: usize,
     pub checkpoint_chunk: usize,
 }
 
-/// A commit that failed.
+/// The error of a failed commit.
 struct Failed {
     cause: EngineError,
-    /// What it may have changed nevertheless.
+    /// The changes that may have reached the disk despite the failure.
     doubtful: Option<Made>,
 }
 
-/// Volatile objects that wait to be put on disk a chunk at a time.
+/// A checkpoint in progress: volatile objects that are flushed one chunk per commit.
 struct Checkpoint {
     objects: std::vec::IntoIter<Arc<Object>>,
     reply: Reply<(), EngineError>,
 }
 
 impl Writer {
-    /// Runs until the handle is gone or asks to close, or until the file cannot be trusted any more.
+    /// Runs until the engine is dropped or closed, or until recovery fails permanently.
     pub fn run(mut self) {
         let mut checkpoints = VecDeque::new();
         let mut closing = None;
         let mut delay = Delay::default();
         while closing.is_none() || !checkpoints.is_empty() {
             let mut batch = Batch::default();
-            // With a checkpoint under way there is always something to do.
+            // Do not block on the channel while a checkpoint has chunks left.
             let mut next = if checkpoints.is_empty() {
                 self.requests.blocking_recv()
             } else {
@@ -127,7 +127,7 @@ impl Writer {
             let Err((error, doubtful)) = self.make(batch, &mut checkpoints) else {
                 #[expect(
                     clippy::disallowed_methods,
-                    reason = "the pause is what is wanted, on a thread of its own"
+                    reason = "the commit delay is intended, and this is a dedicated thread"
                 )]
                 std::thread::sleep(delay.after(begun.elapsed(), transactions, self.requests.len()));
                 continue;
@@ -145,7 +145,7 @@ impl Writer {
             self.refuse(request, &end);
         }
         *self.shared.sink.write() = None;
-        // The file is let go of before whoever closes is told.
+        // Release the file before replying to the close request.
         drop(self.database);
         if let Some(reply) = closing {
             let _ = reply.send(Ok(()));
@@ -211,7 +211,7 @@ impl Writer {
         }
     }
 
-    /// One commit, and the answers to all who share it. Of one that fails, what it may have changed nevertheless.
+    /// Commits a batch with one checkpoint chunk and replies. An error includes the changes that may have reached the disk.
     fn make(
         &mut self,
         mut batch: Batch,
@@ -248,7 +248,7 @@ impl Writer {
                 cause: error,
                 doubtful,
             }) => {
-                tracing::error!(%error, "a commit failed; no write is taken until the store is open again");
+                tracing::error!(%error, "failed to commit to the store; rejecting writes until it is reopened");
                 *self.shared.failure.write() = Some(error.clone());
                 batch.fail(&error);
                 Err((error, doubtful))
@@ -260,7 +260,7 @@ impl Writer {
         self.shared.failure.read().clone()
     }
 
-    /// Puts a batch on disk. Nothing is committed when nothing changes.
+    /// Writes a batch to disk. The commit is skipped if nothing changes.
     fn commit(&mut self, batch: &mut Batch, chunk: &[Arc<Object>]) -> Result<Vec<Applied>, Failed> {
         let prepared = self.prepare(batch, chunk).map_err(|cause| Failed {
             cause: EngineError::failed(cause),
@@ -285,7 +285,7 @@ impl Writer {
         Ok(made.changes)
     }
 
-    /// Everything but the commit itself. `None`: nothing changes.
+    /// Builds the redb transaction without committing it. Returns `None` if nothing changes.
     fn prepare(
         &self,
         batch: &mut Batch,
@@ -312,7 +312,7 @@ impl Writer {
             }
             for object in chunk {
                 let key = layout::encode_key(&object.key);
-                // What was written durably since it was renewed is newer.
+                // Skip an object that has had a durable write since its renewal, because the stored state is newer.
                 if batch::head(&objects, &key)?.is_some_and(|head| head.revision == object.revision)
                 {
                     batch::put(&mut objects, &key, object)?;

@@ -1,4 +1,4 @@
-//! What is no object: the format of the layout, and blobs.
+//! The etcd keys that are not API objects: the format version, state blobs and replica broadcasts.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::{
 };
 
 impl EtcdEngine {
-    /// The write that this takes also lifts an empty etcd above revision 1, which means something else to clients.
+    /// Checks or writes the format version. The write also moves an empty etcd past revision 1, which is special to clients.
     pub(super) async fn check_format(&self) -> Result<(), EngineError> {
         let known = Bytes::from_static(FORMAT.as_bytes());
         let (found, _) = self.put_first(self.layout.format(), known).await?;
@@ -29,7 +29,7 @@ impl EtcdEngine {
             return Ok(());
         }
         Err(EngineError::failed(format!(
-            "what is under {} has format {}, and this version knows format {}: start the version that wrote it, or a \
+            "the data under {} has format {}, but this version supports format {}: run the Evenkeel version that wrote it, or a \
              newer one",
             self.layout.prefix(),
             String::from_utf8_lossy(&found),
@@ -37,7 +37,7 @@ impl EtcdEngine {
         )))
     }
 
-    /// Keeps a blob, with a fence only if nobody else has led since.
+    /// Stores a blob and waits until the cache has it. With a fence, the write fails if that leadership has ended.
     pub(super) async fn keep(
         &self,
         name: Blob,
@@ -61,7 +61,7 @@ impl EtcdEngine {
         self.wait_for(revision).await
     }
 
-    /// Keeps a state that is not there yet: what stands now.
+    /// Stores a state blob if it is absent, and returns the stored value.
     pub(super) async fn keep_first(
         &self,
         name: Arc<str>,
@@ -74,7 +74,7 @@ impl EtcdEngine {
         Ok(standing)
     }
 
-    /// Puts a key that is not there yet: what stands now, and since which revision.
+    /// Creates a key if it is absent. Returns the stored value and its modification revision.
     pub(super) async fn put_first(
         &self,
         key: Bytes,
@@ -88,7 +88,7 @@ impl EtcdEngine {
             let kv = range.kvs.first()?;
             Some((kv.value.clone(), proto::revision(kv.mod_revision)))
         };
-        // On its own: an etcd without room refuses everything that might write.
+        // Try a plain read first, because an etcd that is over its quota rejects every transaction that contains a put.
         let call = self.client.insist(proto::RANGE, read.clone());
         let standing: RangeResponse = call.await.map_err(|status| refusal(&status))?;
         if let Some(standing) = found(&standing) {
@@ -117,7 +117,7 @@ impl EtcdEngine {
         Ok(standing.unwrap_or((value, proto::at(answer.header.as_ref()))))
     }
 
-    /// Puts a key, if nobody else has led since.
+    /// Puts a key, unless the leadership of `fence` has ended.
     async fn put_as(&self, fence: &Fence, put: PutRequest) -> Result<Revision, EngineError> {
         let question = TxnRequest {
             compare: vec![lease::holds(fence)],

@@ -1,4 +1,4 @@
-//! Calls to etcd: several endpoints of which one is used until it fails, TLS, a user, a deadline for each call.
+//! The etcd gRPC client: endpoint failover, TLS, user authentication and a deadline per call.
 
 use std::time::Duration;
 
@@ -22,30 +22,30 @@ use super::{
 use crate::engine::EngineError;
 
 const CONNECT: Duration = Duration::from_secs(3);
-/// etcd closes connections that are asked more often than every 5 s whether they are alive.
+/// The HTTP/2 keepalive interval. etcd closes connections that ping more often than every 5 s.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_ANSWER: Duration = Duration::from_secs(5);
-/// For what etcd answers out of its memory: a member that takes longer is left for another one. A lease lasts until that one
-/// has renewed it.
+/// The deadline for calls that etcd serves from memory (watch creation, lease renewal). It leaves time to fail over to another
+/// member and renew the lease there before the lease expires.
 const AT_ONCE: Duration = Duration::from_secs(1);
-/// Before the next member is asked the same.
+/// The delay before a call is retried on the next member.
 const AGAIN: Duration = Duration::from_millis(100);
-/// A page of objects, or a thousand changes that a watch catches up with.
+/// The maximum response size. It must fit a page of objects, or the thousand changes of a watch that is catching up.
 const MAX_ANSWER: usize = 256 << 20;
 
-/// See the [module](self).
+/// An etcd client that uses one endpoint until it fails and then switches to the next.
 pub struct Client {
     channels: Vec<Channel>,
-    /// The one that is used.
+    /// The index of the endpoint in use.
     current: watch::Sender<usize>,
     login: Option<Login>,
     token: RwLock<Option<MetadataValue<Ascii>>>,
     deadline: Duration,
-    /// When a call was last answered.
+    /// The time of the last response from etcd.
     heard: Mutex<Instant>,
 }
 
-/// The responses of a watch. It ends when its endpoint is left: one that is cut off would be silent for long.
+/// The response stream of a watch. It ends when the client fails over, because a partitioned member would stall it for long.
 pub struct Responses<'a> {
     client: &'a Client,
     index: usize,
@@ -53,34 +53,35 @@ pub struct Responses<'a> {
 }
 
 impl Responses<'_> {
-    /// The next one; `Err` when there will be none.
+    /// Returns the next response. After an error the stream is finished.
     pub async fn next(&mut self) -> Result<WatchResponse, Status> {
         let mut current = self.client.current.subscribe();
         let response = tokio::select! {
             response = self.stream.message() => response,
             _ = current.wait_for(|current| *current != self.index) => {
-                return Err(Status::unavailable("its member does not answer, and another one is asked"));
+                return Err(Status::unavailable("the member that serves the watch is unresponsive; switching to another endpoint"));
             }
         };
-        let response = response
-            .and_then(|response| response.ok_or_else(|| Status::unavailable("etcd ended it")));
+        let response = response.and_then(|response| {
+            response.ok_or_else(|| Status::unavailable("the server closed the watch stream"))
+        });
         if response.is_err() {
             self.leave();
         }
         response
     }
 
-    /// The next call, and the next watch, go to another endpoint.
+    /// Switches later calls and watches to the next endpoint.
     pub fn leave(&self) {
         self.client.leave(self.index);
     }
 }
 
 impl Client {
-    /// Checks the options; connects with the first call. Must be called in a tokio runtime.
+    /// Validates the options. The client connects lazily, on the first call. Must be called in a tokio runtime.
     pub fn new(options: &EtcdOptions) -> Result<Self, EngineError> {
         if options.endpoints.is_empty() {
-            return Err(EngineError::failed("no endpoint is given"));
+            return Err(EngineError::failed("no endpoint is configured"));
         }
         let channels = options
             .endpoints
@@ -89,7 +90,7 @@ impl Client {
             .collect::<Result<_, _>>()?;
         Ok(Self {
             channels,
-            // Replicas spread over the members.
+            // Start at a random endpoint to spread the replicas over the etcd members.
             current: watch::Sender::new(rand::random_range(0..options.endpoints.len())),
             login: options.login.clone(),
             token: RwLock::default(),
@@ -98,7 +99,7 @@ impl Client {
         })
     }
 
-    /// One call. It is made again only where etcd is known to have refused it: for want of a valid token.
+    /// Makes a unary call. It retries only after a rejected auth token, when etcd is known not to have executed the call.
     pub async fn call<Q, A>(&self, path: &'static str, question: Q) -> Result<A, Status>
     where
         Q: Message + Clone + 'static,
@@ -116,8 +117,8 @@ impl Client {
         }
     }
 
-    /// A call that does no harm when it is made twice, and that has nobody behind it who would try again: it goes from member to
-    /// member for three deadlines, which outlast one that is silent and an election.
+    /// Makes an idempotent call for a caller that does not retry. It tries one member after another for three deadlines, which is
+    /// enough to outlast an unresponsive member and an etcd leader election.
     pub async fn insist<Q, A>(&self, path: &'static str, question: Q) -> Result<A, Status>
     where
         Q: Message + Clone + 'static,
@@ -134,7 +135,7 @@ impl Client {
         }
     }
 
-    /// Opens a watch: its responses until it breaks.
+    /// Opens a watch and returns its response stream.
     pub async fn watch(&self, create: WatchCreate) -> Result<Responses<'_>, Status> {
         if self.login.is_some() && self.token.read().is_none() {
             self.authenticate().await?;
@@ -143,7 +144,7 @@ impl Client {
         let create = WatchRequest {
             create: Some(create),
         };
-        // The stream of requests stays open: its end would end the watch.
+        // Keep the request stream open, because closing it would end the watch.
         let requests = futures::stream::iter([create]).chain(futures::stream::pending());
         let open = async {
             ready(&mut grpc).await?;
@@ -162,11 +163,11 @@ impl Client {
         })
     }
 
-    /// Renews a lease once: how it stands.
+    /// Renews a lease once and returns its remaining TTL.
     pub async fn keep_alive(&self, lease: i64) -> Result<proto::Lease, Status> {
         let (index, mut grpc) = self.grpc();
         let requests = futures::stream::iter([proto::OfLease { id: lease }]);
-        // An open stream of requests: etcd answers before it looks whether there are more.
+        // The request stream can stay open: etcd responds before it reads the next request.
         let requests = requests.chain(futures::stream::pending());
         let renew = async {
             ready(&mut grpc).await?;
@@ -176,24 +177,26 @@ impl Client {
             answers.into_inner().message().await
         };
         let answer = self.within(AT_ONCE, index, renew).await?;
-        answer.ok_or_else(|| Status::unavailable("etcd did not say how the lease stands"))
+        answer.ok_or_else(|| {
+            Status::unavailable("the lease keepalive stream closed without a response")
+        })
     }
 
-    /// How long ago a call was last answered, be it with a refusal.
+    /// Returns the time since the last response from etcd. A rejection counts as a response.
     pub fn silence(&self) -> Duration {
         self.heard.lock().elapsed()
     }
 
-    /// The next call asks for a token first.
+    /// Discards the auth token, so that the next call authenticates again.
     pub fn forget_token(&self) {
         *self.token.write() = None;
     }
 
-    /// Goes on with the next endpoint.
+    /// Switches from the endpoint at `index` to the next one.
     fn leave(&self, index: usize) {
         let next = (index + 1) % self.channels.len();
         self.current.send_if_modified(|current| {
-            // Whoever fails at the same endpoint at the same time leaves it once.
+            // Concurrent failures on the same endpoint advance the index only once.
             let is_left = *current == index && next != index;
             if is_left {
                 *current = next;
@@ -215,7 +218,7 @@ impl Client {
         let token = answer
             .token
             .parse()
-            .map_err(|_| Status::unauthenticated("etcd gave a token that is none"))?;
+            .map_err(|_| Status::unauthenticated("the server returned a malformed auth token"))?;
         *self.token.write() = Some(token);
         Ok(())
     }
@@ -236,7 +239,7 @@ impl Client {
         answer.map(tonic::Response::into_inner)
     }
 
-    /// Waits for no longer than a deadline; an endpoint that fails is left.
+    /// Runs a call with a deadline, and fails over if the endpoint is unavailable.
     async fn within<T>(
         &self,
         deadline: Duration,
@@ -245,7 +248,7 @@ impl Client {
     ) -> Result<T, Status> {
         let answer = tokio::time::timeout(deadline, call)
             .await
-            .unwrap_or_else(|_| Err(Status::deadline_exceeded("etcd did not answer in time")));
+            .unwrap_or_else(|_| Err(Status::deadline_exceeded("the request timed out")));
         match &answer {
             Err(status) if is_away(status) => self.leave(index),
             _ => *self.heard.lock() = Instant::now(),
@@ -262,7 +265,7 @@ impl Client {
     fn request<T>(&self, question: T) -> Request<T> {
         let mut request = Request::new(question);
         let metadata = request.metadata_mut();
-        // A member without a leader says so, instead of waiting for one.
+        // With this header, a member that has no leader returns an error instead of blocking.
         metadata.insert("hasleader", MetadataValue::from_static("true"));
         if let Some(token) = &*self.token.read() {
             metadata.insert("token", token.clone());
@@ -277,7 +280,7 @@ async fn ready(grpc: &mut Grpc<Channel>) -> Result<(), Status> {
         .map_err(|error| Status::unavailable(error.to_string()))
 }
 
-/// Whether the member failed, and not the question.
+/// Returns whether the error means that the member is unavailable, as opposed to a rejected request.
 fn is_away(status: &Status) -> bool {
     matches!(
         status.code(),
@@ -286,7 +289,7 @@ fn is_away(status: &Status) -> bool {
 }
 
 fn is_token_refused(status: &Status) -> bool {
-    // "auth: revision in header is old" comes as InvalidArgument.
+    // etcd returns "auth: revision in header is old" with the code InvalidArgument.
     status.code() == Code::Unauthenticated || status.message().contains("revision in header is old")
 }
 
@@ -319,11 +322,11 @@ fn channel(address: &str, options: &EtcdOptions) -> Result<Channel, EngineError>
     Ok(endpoint.connect_lazy())
 }
 
-/// What a refusal means to the store. etcd tells its errors apart by their texts.
+/// Converts a gRPC status into an [`EngineError`]. Only the message text distinguishes some of etcd's errors.
 pub fn refusal(status: &Status) -> EngineError {
     match (status.code(), status.message()) {
         (Code::ResourceExhausted, text) if text.contains("too many requests") => EngineError::Busy,
-        // A little above its limit etcd refuses it itself, far above its gRPC does. Both limits are etcd's flags.
+        // etcd itself rejects a request slightly over its limit, and its gRPC layer rejects a larger one. etcd's flags set both.
         (_, text) if text.contains("request is too large") || text.contains("larger than max") => {
             EngineError::TooLarge(format!("etcd: {text}").into())
         }
@@ -332,12 +335,12 @@ pub fn refusal(status: &Status) -> EngineError {
     }
 }
 
-/// Whether etcd has no room for what was to be written.
+/// Returns whether etcd rejected a write because its storage quota is exceeded.
 pub fn is_full(status: &Status) -> bool {
     status.code() == Code::ResourceExhausted && status.message().contains("space exceeded")
 }
 
-/// Whether what was asked for is compacted away.
+/// Returns whether the requested revision has been compacted.
 pub fn is_compacted(status: &Status) -> bool {
     status.code() == Code::OutOfRange && status.message().contains("compacted")
 }

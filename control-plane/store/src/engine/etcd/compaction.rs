@@ -1,5 +1,5 @@
-//! When etcd is told to forget. It keeps every state of every object until then, and takes no more writes at its quota of 2 GiB: a
-//! fleet of some thousand busy agents writes that in less than ten minutes, so time alone cannot decide.
+//! Compaction of etcd by age and by bytes written. etcd keeps every version of every object until it is compacted, and rejects
+//! writes at its 2 GiB quota. A few thousand busy agents write that much in under ten minutes, so a timer alone is not enough.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,12 +14,12 @@ use super::{
 };
 use crate::Revision;
 
-/// How much of its past etcd keeps: what is reached first counts, and up to twice as much is there.
+/// The amount of history that etcd keeps. The limit that is reached first triggers a compaction; up to twice as much is stored.
 #[derive(Clone, Copy, Debug)]
 pub struct Retention {
-    /// Default 5 min. Zero: nothing but the present.
+    /// The age limit. Zero keeps only the latest revision. Default 5 min.
     pub time: Duration,
-    /// Of values that were written under the prefix. Default 128 MiB.
+    /// The limit on bytes of values written under the prefix. Default 128 MiB.
     pub bytes: usize,
 }
 
@@ -32,13 +32,13 @@ impl Default for Retention {
     }
 }
 
-/// Compacts to what was the newest revision when it last did.
+/// Compacts etcd up to the revision that was the latest at the previous compaction.
 pub struct Compactor {
     client: Arc<Client>,
     retention: Retention,
-    /// That revision, and when it was the newest.
+    /// The revision to compact to next, and the time at which it was recorded.
     mark: (Option<Revision>, Instant),
-    /// Written since.
+    /// The bytes written since then.
     bytes: usize,
     task: Option<AbortOnDropHandle<()>>,
 }
@@ -54,7 +54,7 @@ impl Compactor {
         }
     }
 
-    /// So much was written, by whichever replica.
+    /// Records bytes written by any replica, and compacts if the byte limit is reached.
     pub fn wrote(&mut self, bytes: usize, newest: Revision) {
         self.bytes += bytes;
         if self.bytes >= self.retention.bytes {
@@ -62,7 +62,7 @@ impl Compactor {
         }
     }
 
-    /// Looks at the time.
+    /// Compacts if the age limit is reached.
     pub fn tick(&mut self, newest: Revision) {
         if self.retention.time.is_zero() {
             self.mark.0 = Some(newest);
@@ -85,12 +85,12 @@ impl Compactor {
             };
             let done: Result<Done, _> = client.call(proto::COMPACT, question).await;
             match done {
-                // Another replica was first.
+                // Another replica has already compacted this revision.
                 Err(status) if client::is_compacted(&status) => {}
                 Err(status) => {
-                    tracing::warn!(error = %refusal(&status), "etcd cannot be compacted");
+                    tracing::warn!(error = %refusal(&status), "failed to compact etcd");
                 }
-                Ok(_) => tracing::debug!(%revision, "etcd is compacted"),
+                Ok(_) => tracing::debug!(%revision, "etcd compacted"),
             }
         });
         self.task = Some(AbortOnDropHandle::new(task));

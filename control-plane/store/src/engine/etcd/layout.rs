@@ -1,16 +1,16 @@
-//! Keys and values in etcd.
+//! The layout of keys and values in etcd.
 //!
 //! | key | value |
 //! |---|---|
 //! | `PREFIX/objects/GROUP/PLURAL/NAMESPACE/NAME` | the object as JSON, without `metadata.resourceVersion` |
-//! | `PREFIX/objects/GROUP/PLURAL/NAME` | the same, of a cluster-scoped object |
-//! | `PREFIX/state/NAME` | a blob that a controller keeps |
-//! | `PREFIX/notices/NAME` | what a replica tells the others; it goes with the replica |
-//! | `PREFIX/leader` | the replica whose controllers act; its create_revision is the term |
+//! | `PREFIX/objects/GROUP/PLURAL/NAME` | the same, for a cluster-scoped object |
+//! | `PREFIX/state/NAME` | a state blob of a controller |
+//! | `PREFIX/notices/NAME` | a replica's broadcast to the others; deleted when its lease expires |
+//! | `PREFIX/leader` | the name of the leader, which runs the controllers; its create_revision is the term |
 //! | `PREFIX/format` | the version of this layout |
-//! | `PREFIX/mark` | nothing; written or deleted to see that a watch has brought everything, where others use the same etcd |
+//! | `PREFIX/mark` | empty; the read barrier writes or deletes it to force a watch event when other clients use the same etcd |
 //!
-//! GROUP is `core` for the group without a name. The resourceVersion is the key's mod_revision. So
+//! GROUP is `core` for the empty (core) group. The resourceVersion is the key's mod_revision. For example,
 //! `etcdctl get --prefix /evenkeel/objects/cluster.karmada.io/clusters/` prints the clusters.
 
 use std::sync::Arc;
@@ -23,11 +23,11 @@ use crate::{Body, Key, Object, Resource, StoreOptions, engine::Blob};
 /// The version of this layout.
 pub const FORMAT: &str = "1";
 
-/// What the group without a name is called, and a group of that very name: no name of a group ends in a dot.
+/// The key segments of the empty group and of a group literally named `core`. No real group name ends in a dot.
 const CORE: &str = "core";
 const CORE_ITSELF: &str = "core.";
 
-/// Makes and reads keys below a prefix.
+/// Encodes and decodes the etcd keys under one prefix.
 #[derive(Clone, Debug)]
 pub struct Layout {
     prefix: String,
@@ -36,14 +36,14 @@ pub struct Layout {
     notices: String,
 }
 
-/// From a key up to another, which is left out.
+/// The half-open key range `[start, end)`.
 pub struct Span {
     pub start: Bytes,
     pub end: Bytes,
 }
 
 impl Layout {
-    /// `prefix`, with or without slashes around it.
+    /// Creates the layout for `prefix`, ignoring leading and trailing slashes.
     pub fn new(prefix: &str) -> Self {
         let prefix = format!("/{}", prefix.trim_matches('/'));
         Self {
@@ -70,7 +70,7 @@ impl Layout {
         format!("{}/leader", self.prefix).into()
     }
 
-    /// Everything that is ours.
+    /// Returns the range of all keys under the prefix.
     pub fn everything(&self) -> Span {
         let prefix = format!("{}/", self.prefix);
         Span {
@@ -107,7 +107,7 @@ impl Layout {
         })
     }
 
-    /// All objects behind `after`.
+    /// Returns the range of all object keys that sort after `after`.
     pub fn objects(&self, after: Option<&Key>) -> Span {
         let start = after.map_or_else(
             || self.objects.clone().into(),
@@ -119,7 +119,7 @@ impl Layout {
         }
     }
 
-    /// Whether a key is meant to be that of an object.
+    /// Returns whether an etcd key is under the objects prefix.
     pub fn is_object(&self, key: &[u8]) -> bool {
         key.starts_with(self.objects.as_bytes())
     }
@@ -131,7 +131,7 @@ impl Layout {
         }
     }
 
-    /// Where blobs are.
+    /// Returns the key ranges of state blobs and of replica broadcasts.
     pub fn blobs(&self) -> [Span; 2] {
         [&self.state, &self.notices].map(|prefix| Span {
             start: prefix.clone().into(),
@@ -147,14 +147,18 @@ impl Layout {
         state.or_else(|| Some(Blob::Notice(key.strip_prefix(&self.notices)?.into())))
     }
 
-    /// Why it is none, with its key, when a value is no object.
+    /// Decodes a key-value pair into an object. The error message names the key.
     pub fn object(&self, kv: &KeyValue, options: &StoreOptions) -> Result<Arc<Object>, String> {
         let shown = || String::from_utf8_lossy(&kv.key).into_owned();
         let key = self
             .read_key(&kv.key)
-            .ok_or_else(|| format!("{} is no key of an object", shown()))?;
-        let version_at = metadata(&kv.value)
-            .ok_or_else(|| format!("the value of {} is no object with metadata", shown()))?;
+            .ok_or_else(|| format!("{} is not a valid object key", shown()))?;
+        let version_at = metadata(&kv.value).ok_or_else(|| {
+            format!(
+                "the value of {} is not a JSON object with metadata",
+                shown()
+            )
+        })?;
         let attributes = (options.attributes)(&key.resource, &kv.value);
         let body = Body {
             json: kv.value.to_vec(),
@@ -166,7 +170,7 @@ impl Layout {
     }
 }
 
-/// The first key behind all that start so. The last byte of every prefix here is a slash.
+/// Returns the first key after all keys with this prefix. Every prefix here ends in a slash, so the increment cannot overflow.
 fn behind(prefix: &str) -> Bytes {
     let mut end = prefix.as_bytes().to_vec();
     if let Some(last) = end.last_mut() {
@@ -175,7 +179,7 @@ fn behind(prefix: &str) -> Bytes {
     end.into()
 }
 
-/// The offset behind the opening brace of the top-level `metadata`, which must not be empty.
+/// Returns the offset after the opening brace of the top-level `metadata`, or `None` if that is missing or empty.
 fn metadata(json: &[u8]) -> Option<usize> {
     let mut depth = 0_usize;
     let mut at = 0;
@@ -211,7 +215,7 @@ fn skip_space(json: &[u8], from: usize) -> usize {
         .count()
 }
 
-/// Behind the closing quote of a string that starts at `start`.
+/// Returns the offset after the closing quote of the string that starts at `start`.
 fn string_end(json: &[u8], start: usize) -> Option<usize> {
     let mut at = start + 1;
     loop {

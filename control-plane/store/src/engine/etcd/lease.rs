@@ -1,5 +1,5 @@
-//! This process as the others see it: a lease of etcd that it renews, on which its notices hang, and the leadership that it
-//! may win. When it is not heard of any more, all of that goes.
+//! This replica's etcd lease, and leader election. The replica's broadcasts and the leader key are attached to the lease, so etcd
+//! deletes them when the replica stops renewing it.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,16 +26,16 @@ use crate::{
     },
 };
 
-/// How long etcd waits for a sign of life before the lease ends, in seconds. Somebody else leads so long after a crash.
+/// The lease TTL in seconds. After a crash of the leader, another replica takes over after this time.
 const LIFETIME: i64 = 3;
-/// Between two signs of life.
+/// The interval between lease renewals.
 const RENEWAL: Duration = Duration::from_secs(1);
-/// After one that failed. The next one goes to another member of etcd.
+/// The delay after a failed renewal. The retry goes to another etcd member.
 const AGAIN: Duration = Duration::from_millis(200);
-/// For how long etcd may be out of reach before the lease is taken for ended. What is written is fenced, so this is no matter
-/// of safety: an etcd that stalls for a moment does not make anyone stop.
+/// How long etcd may be unreachable before the lease is considered lost. Writes are fenced, so safety does not depend on this
+/// value; it only keeps a short etcd stall from stopping the leader.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// Between two looks whether somebody leads.
+/// The interval between attempts to become the leader.
 const LOOK: Duration = Duration::from_millis(500);
 
 /// A lease that this process renews.
@@ -45,7 +45,7 @@ struct Session {
     _keeper: AbortOnDropHandle<()>,
 }
 
-/// See the [module](self).
+/// Manages this replica's lease and runs leader election with it.
 pub struct Presence {
     client: Arc<Client>,
     layout: Layout,
@@ -61,7 +61,7 @@ impl Presence {
         }
     }
 
-    /// The lease that is in force, and what tells of its end. A new one, where there was none.
+    /// Returns the lease ID and a token that is cancelled when the lease ends. Requests a new lease if none is active.
     pub async fn lease(&self) -> Result<(i64, CancellationToken), EngineError> {
         let mut session = self.session.lock().await;
         if let Some(session) = session
@@ -84,7 +84,7 @@ impl Presence {
         Ok((granted.id, ended))
     }
 
-    /// Leads, or says who does.
+    /// Tries once to become the leader. The inner error is the name of the current leader.
     async fn try_to_lead(&self, name: &str) -> Result<Result<Leadership, String>, EngineError> {
         let (lease, ended) = self.lease().await?;
         let key = self.layout.leader();
@@ -112,8 +112,8 @@ impl Presence {
         });
         let term = match standing {
             _ if answer.succeeded => proto::at(answer.header.as_ref()),
-            // An earlier try won and its answer was lost, or a resignation did not arrive. Nobody else can lead while this
-            // lease is renewed.
+            // The leader key already has our lease: an earlier attempt won but its response was lost, or a resignation did not
+            // reach etcd. No other replica can win while this lease is renewed.
             Some(own) if own.lease == lease => proto::revision(own.create_revision),
             other => {
                 let name = other.map(|kv| String::from_utf8_lossy(&kv.value).into_owned());
@@ -130,24 +130,24 @@ impl Presence {
         Ok(Ok(Leadership::won(fence, resignation)))
     }
 
-    /// Waits until it leads.
+    /// Waits until this replica is the leader.
     pub async fn campaign(&self, name: &str) -> Leadership {
         let mut told = None;
         loop {
             let why = match self.try_to_lead(name).await {
                 Ok(Ok(leadership)) => return leadership,
-                Ok(Err(leader)) => format!("{leader} leads"),
+                Ok(Err(leader)) => format!("{leader} is the leader"),
                 Err(error) => error.to_string(),
             };
             if told.as_ref() != Some(&why) {
-                tracing::info!(%why, "standing by");
+                tracing::info!(%why, "standing by until this replica is elected leader");
                 told = Some(why);
             }
             tokio::time::sleep(LOOK).await;
         }
     }
 
-    /// Takes everything back that hangs on this process.
+    /// Revokes the lease, which deletes this replica's broadcasts and releases its leadership.
     pub async fn leave(&self) {
         let Some(session) = self.session.lock().await.take() else {
             return;
@@ -156,12 +156,12 @@ impl Presence {
         let id = session.lease;
         let ended: Result<Done, Status> = self.client.call(proto::REVOKE, OfLease { id }).await;
         if let Err(status) = ended {
-            tracing::debug!(error = %refusal(&status), "the lease ends by itself");
+            tracing::debug!(error = %refusal(&status), "failed to revoke the etcd lease; it will expire");
         }
     }
 }
 
-/// Renews a lease until it has ended.
+/// Renews a lease until it expires or etcd is unreachable for too long, then cancels `ended`.
 async fn keep(client: Arc<Client>, lease: i64, ended: CancellationToken) {
     let mut heard = Instant::now();
     let mut pause = RENEWAL;
@@ -173,11 +173,11 @@ async fn keep(client: Arc<Client>, lease: i64, ended: CancellationToken) {
                 pause = RENEWAL;
             }
             Ok(_) => {
-                tracing::warn!("etcd did not hear of this process in time: its lease has ended");
+                tracing::warn!("etcd lease expired because this replica did not renew it in time");
                 break;
             }
             Err(status) if heard.elapsed() > PATIENCE => {
-                tracing::warn!(error = %refusal(&status), "etcd is out of reach for too long: the lease is given up");
+                tracing::warn!(error = %refusal(&status), "failed to renew the etcd lease because etcd is unreachable; treating the lease as lost");
                 break;
             }
             Err(_) => pause = AGAIN,
@@ -198,11 +198,11 @@ async fn resign(client: Arc<Client>, fence: Fence) {
     };
     let resigned: Result<TxnResponse, Status> = client.call(proto::TXN, question).await;
     if let Err(status) = resigned {
-        tracing::debug!(error = %refusal(&status), "the leadership ends with the lease");
+        tracing::debug!(error = %refusal(&status), "failed to release leadership; it ends when the etcd lease expires");
     }
 }
 
-/// That nobody else has led since.
+/// Returns the transaction condition that the leader key still belongs to the term of `fence`.
 pub fn holds(fence: &Fence) -> Compare {
     Compare {
         target: Target::Create.into(),

@@ -1,4 +1,4 @@
-//! Pages of objects at one revision.
+//! Paginated reads of all objects from etcd at one revision.
 
 use bytes::Bytes;
 
@@ -14,10 +14,10 @@ use crate::{
     engine::{Blob, EngineError, Page, RangeQuery},
 };
 
-/// Objects that are read at a time. etcd's answers have no other bound.
+/// The number of objects read per page. Nothing else bounds the size of etcd's responses.
 const PAGE: usize = 500;
 
-/// One page.
+/// Reads one page of objects.
 pub async fn page(
     client: &Client,
     layout: &Layout,
@@ -55,7 +55,7 @@ pub async fn page(
     })
 }
 
-/// All blobs.
+/// Reads all state blobs and replica broadcasts.
 pub async fn blobs(client: &Client, layout: &Layout) -> Result<Vec<(Blob, Bytes)>, EngineError> {
     let mut blobs = Vec::new();
     for span in layout.blobs() {
@@ -72,7 +72,7 @@ pub async fn blobs(client: &Client, layout: &Layout) -> Result<Vec<(Blob, Bytes)
     Ok(blobs)
 }
 
-/// All pages, one after the other.
+/// Reads all objects page by page, at the revision of the first page.
 pub struct Pages<'a> {
     client: &'a Client,
     layout: &'a Layout,

@@ -1,13 +1,13 @@
-//! The engine on etcd: what several control planes share, and what outlives a machine.
+//! The etcd storage engine, which several control plane replicas can share and which survives the loss of a machine.
 //!
-//! A transaction is one of etcd's, conditional on the mod_revision of each key; the writes of one share its revision,
-//! and resourceVersions are etcd's revisions. It is acknowledged when the watch that feeds the cache has brought it,
-//! so whoever wrote reads it. Volatile objects stay as they were last written durably: a renewal is in the memory of the
-//! process that took it, and no heartbeat costs a write.
+//! A store transaction is an etcd transaction that is conditional on the mod_revision of each key. Its writes share one revision,
+//! and resourceVersions are etcd revisions. A transaction is acknowledged once the watch delivers it to the cache, so writers
+//! read their own writes. Volatile writes (renewals) stay in the memory of the receiving replica, and etcd keeps the last
+//! durable state, so a heartbeat costs no etcd write.
 //!
-//! `layout` says what is in etcd, `blobs` writes what is no object, `wire` and `client` speak to it, `load` reads pages, `feed` is the watch, `presence` is
-//! what hangs on this process: what it tells the others, and whether it leads them, `recency` whether the cache is behind,
-//! `writers` who waits for the watch, `compaction` when etcd forgets.
+//! `layout` defines the keys, `proto` and `client` speak gRPC, `load` reads pages and `blobs` writes the non-object keys.
+//! `watch` updates the cache, `writers` matches its events to pending transactions, and `read_barrier` waits for it to catch up.
+//! `lease` holds the replica's lease and runs leader election, and `compaction` discards old revisions.
 
 mod blobs;
 mod client;
@@ -54,30 +54,30 @@ use super::{
 };
 use crate::{Object, Revision, StoreOptions, Write};
 
-/// Transactions that etcd has of this process at a time: enough to share its fsyncs. More would only wait there, before the renewal
-/// of the lease and before what tells the leader of heartbeats.
+/// The maximum number of concurrent etcd transactions per process, which is enough for etcd to batch its fsyncs. More would only
+/// queue in etcd and delay lease renewals and the heartbeats that are relayed to the leader.
 const IN_FLIGHT: usize = 64;
 
-/// How etcd is reached, and what of it is ours.
+/// The connection settings and key prefix for etcd.
 #[derive(Clone)]
 pub struct EtcdOptions {
-    /// `http://host:port` or `https://host:port`, of some members at least; at least one.
+    /// The URLs of one or more etcd members, as `http://host:port` or `https://host:port`.
     pub endpoints: Vec<String>,
-    /// Every key starts with it, between slashes: several control planes' stores may be in one etcd.
+    /// The prefix of every key, between slashes. Different prefixes let several control planes use one etcd.
     pub prefix: String,
-    /// Certificates, PEM, that members' certificates are checked against. `None`: the system's.
+    /// The PEM CA bundle that verifies the members' certificates. `None` uses the system roots.
     pub ca: Option<Vec<u8>>,
-    /// Our certificate and its key, PEM.
+    /// The client certificate and its private key, in PEM.
     pub identity: Option<(Vec<u8>, Vec<u8>)>,
     pub login: Option<Login>,
-    /// For one call, connecting included. Default 5 s.
+    /// The timeout of one call, including the connection setup. Default 5 s.
     pub deadline: Duration,
-    /// Older changes are compacted away; compaction is for the whole etcd, others' prefixes included. `None`: somebody else sees
-    /// to it.
+    /// The history to keep. Compaction affects the whole etcd, including other prefixes. `None` leaves compaction to
+    /// etcd itself or to another client.
     pub compaction: Option<Retention>,
 }
 
-/// Without keys and passwords.
+/// Omits private keys and passwords.
 impl fmt::Debug for EtcdOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("EtcdOptions")
@@ -87,7 +87,7 @@ impl fmt::Debug for EtcdOptions {
     }
 }
 
-/// A user of etcd.
+/// The credentials of an etcd user.
 #[derive(Clone)]
 pub struct Login {
     pub user: String,
@@ -95,7 +95,7 @@ pub struct Login {
 }
 
 impl EtcdOptions {
-    /// The defaults, in clear text and without a user.
+    /// Returns the default options, without CA, client certificate or user.
     pub fn new(endpoints: Vec<String>, prefix: &str) -> Self {
         Self {
             endpoints,
@@ -109,7 +109,7 @@ impl EtcdOptions {
     }
 }
 
-/// See the [module](self).
+/// The storage engine that keeps the store in etcd.
 pub struct EtcdEngine {
     client: Arc<Client>,
     layout: Layout,
@@ -126,14 +126,14 @@ pub struct EtcdEngine {
 }
 
 impl EtcdEngine {
-    /// Checks the options, and whether what is under the prefix is ours. What is empty gets its format.
+    /// Validates the options and the format version under the prefix. An empty prefix gets the current format version.
     pub async fn open(etcd: &EtcdOptions, options: &StoreOptions) -> Result<Self, EngineError> {
         let engine = Self::new(etcd, options)?;
         engine.check_format().await?;
-        // Recency may have to delete it, when there is no room to write it.
+        // Create the barrier key now: when etcd is over its quota, the read barrier deletes the key instead of writing it.
         let mark = engine.put_first(engine.layout.mark(), Bytes::new());
         if let Err(error) = mark.await {
-            tracing::warn!(%error, "etcd takes no writes");
+            tracing::warn!(%error, "failed to create the read barrier key in etcd; other writes may fail too");
         }
         Ok(engine)
     }
@@ -167,21 +167,21 @@ impl EtcdEngine {
         Ok(())
     }
 
-    /// Waits until the cache has seen a revision.
+    /// Waits until the cache has reached `revision`, and fails after the call deadline.
     async fn wait_for(&self, revision: Revision) -> Result<(), EngineError> {
         if self.shows(revision, self.deadline).await {
             return Ok(());
         }
         Err(EngineError::failed(
-            "the write was made, and is not seen yet: the watch on etcd is behind",
+            "etcd processed the write, but this replica's etcd watch did not catch up in time",
         ))
     }
 
-    /// What one is told that led.
+    /// Counts a fenced write, marks the leadership as lost and returns the error for the former leader.
     fn comes_late(&self, fence: &Fence) -> EngineError {
         self.late.fetch_add(1, Ordering::Relaxed);
         fence.lost.cancel();
-        EngineError::failed("another control plane leads now")
+        EngineError::failed("write rejected: this replica is no longer the leader")
     }
 
     async fn transact(
@@ -242,7 +242,7 @@ impl EtcdEngine {
             }
             let heads = found.map(|kv| Some(proto::revision(kv?.mod_revision)));
             let (key, head) = culprit(&conditions, heads);
-            // What stands in the way is told from the cache.
+            // The conflict error reports the current object from the cache, so wait until the cache has it.
             if let Some(head) = head {
                 self.wait_for(head).await?;
             }
@@ -252,7 +252,10 @@ impl EtcdEngine {
         let revision = proto::at(answer.header.as_ref());
         self.wait_for(revision).await?;
         writer.made(revision).ok_or_else(|| {
-            EngineError::failed("the write was made, and was overtaken by too many others").into()
+            EngineError::failed(
+                "the write was committed, but its result was evicted by too many concurrent writes",
+            )
+            .into()
         })
     }
 }
@@ -262,8 +265,8 @@ impl Engine for EtcdEngine {
         load::page(&self.client, &self.layout, &self.options, query).boxed()
     }
 
-    /// etcd tells no deletions without a watch through all changes: watches resume from the revision that the store
-    /// was opened at, and later ones.
+    /// Returns no deletions, because etcd reveals them only by replaying every change. Watches can therefore resume only
+    /// from the revision at which the store was opened, or a later one.
     fn history(&self) -> BoxFuture<'_, Result<History, EngineError>> {
         async move {
             Ok(History {
@@ -301,12 +304,12 @@ impl Engine for EtcdEngine {
         self.transact(writes, fence).boxed()
     }
 
-    /// Volatile objects stay in memory.
+    /// Writes nothing, because volatile objects stay in memory with this engine.
     fn checkpoint(&self, _objects: Vec<Arc<Object>>) -> BoxFuture<'_, Result<(), EngineError>> {
         ready(self.check_open()).boxed()
     }
 
-    /// What the cache remembers is in its memory, so its floor does not matter.
+    /// Runs the age-based compaction. The floor is ignored, because the cache keeps its history in memory.
     fn compact(&self, _floor: Revision) {
         let newest = *self.seen.applied.borrow();
         if let Some(compactor) = &mut *self.seen.compactor.lock() {
@@ -337,7 +340,7 @@ impl Engine for EtcdEngine {
 
     fn backup(&self, _to: PathBuf) -> BoxFuture<'_, Result<Revision, EngineError>> {
         ready(Err(EngineError::failed(
-            "a store on etcd is backed up with etcd's own means: etcdctl snapshot save",
+            "this store is in etcd: back it up with `etcdctl snapshot save`",
         )))
         .boxed()
     }

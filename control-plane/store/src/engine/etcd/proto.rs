@@ -1,5 +1,5 @@
-//! The part of etcd's v3 API that the engine speaks, as protobuf messages. Tags and names are etcd's
-//! (`api/etcdserverpb/rpc.proto`); fields that are neither sent nor read are left out.
+//! The protobuf messages for the subset of etcd's v3 API that the engine uses. Tags and field names follow etcd's
+//! `api/etcdserverpb/rpc.proto`. Fields that are neither sent nor read are omitted.
 
 use bytes::Bytes;
 use prost::{Enumeration, Message, Oneof};
@@ -65,7 +65,7 @@ pub struct PutRequest {
     pub key: Bytes,
     #[prost(bytes = "bytes", tag = "2")]
     pub value: Bytes,
-    /// The key goes when this lease ends; 0: it stays.
+    /// The lease to attach the key to, or 0 for none. etcd deletes the key when the lease ends.
     #[prost(int64, tag = "3")]
     pub lease: i64,
 }
@@ -76,7 +76,7 @@ pub struct DeleteRequest {
     pub key: Bytes,
 }
 
-/// An answer of which only the header counts.
+/// Any response of which only the header is read.
 #[derive(Clone, PartialEq, Message)]
 pub struct Done {
     #[prost(message, optional, tag = "1")]
@@ -111,7 +111,7 @@ pub enum Answer {
     Range(RangeResponse),
 }
 
-/// What a condition looks at.
+/// The key attribute that a comparison tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
 #[repr(i32)]
 pub enum Target {
@@ -120,7 +120,7 @@ pub enum Target {
     Mod = 2,
 }
 
-/// A condition; `result` 0, which is never sent, is equality.
+/// A transaction condition. The `result` field is omitted, because its default, 0, means equality.
 #[derive(Clone, PartialEq, Message)]
 pub struct Compare {
     #[prost(enumeration = "Target", tag = "2")]
@@ -197,7 +197,7 @@ pub struct WatchResponse {
     pub compact_revision: i64,
     #[prost(string, tag = "6")]
     pub cancel_reason: String,
-    /// The rest of the events comes with the next response.
+    /// Whether the events continue in the next response.
     #[prost(bool, tag = "7")]
     pub fragment: bool,
     #[prost(message, repeated, tag = "11")]
@@ -206,7 +206,7 @@ pub struct WatchResponse {
 
 #[derive(Clone, PartialEq, Message)]
 pub struct WatchEvent {
-    /// 0: put, 1: deleted.
+    /// The event type: 0 for PUT, 1 for DELETE.
     #[prost(int32, tag = "1")]
     pub kind: i32,
     #[prost(message, optional, tag = "2")]
@@ -229,39 +229,39 @@ pub struct AuthenticateResponse {
 
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct GrantRequest {
-    /// Seconds.
+    /// The TTL in seconds.
     #[prost(int64, tag = "1")]
     pub ttl: i64,
 }
 
-/// How a lease stands: the answer to its granting, and to each renewal.
+/// The response to a lease grant or keepalive.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct Lease {
     #[prost(int64, tag = "2")]
     pub id: i64,
-    /// Seconds; 0 when it has ended.
+    /// The remaining TTL in seconds, or 0 if the lease has expired.
     #[prost(int64, tag = "3")]
     pub ttl: i64,
 }
 
-/// Names a lease, to renew or to end it.
+/// The request for a lease keepalive or revocation.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct OfLease {
     #[prost(int64, tag = "1")]
     pub id: i64,
 }
 
-/// A revision as etcd counts it.
+/// Converts a store revision to etcd's signed representation.
 pub fn signed(revision: crate::Revision) -> i64 {
     i64::try_from(revision.0).unwrap_or(i64::MAX)
 }
 
-/// A revision as the store counts it.
+/// Converts an etcd revision to a store revision.
 pub fn revision(signed: i64) -> crate::Revision {
     crate::Revision(u64::try_from(signed).unwrap_or(0))
 }
 
-/// The revision that an answer was given at.
+/// Returns the revision in a response header.
 pub fn at(header: Option<&Header>) -> crate::Revision {
     header.map_or_else(crate::Revision::default, |header| revision(header.revision))
 }

@@ -1,4 +1,4 @@
-//! Whether the cache shows everything that was acknowledged to anybody. One question to etcd answers all who came before it.
+//! The read barrier, which waits until the cache has every acknowledged write. Concurrent callers share one request to etcd.
 
 use std::{
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
@@ -15,24 +15,24 @@ use super::{
 };
 use crate::{Revision, engine::EngineError};
 
-/// How long the watch may take to bring what is there. What it does not bring is none of ours.
+/// How long to wait for the watch to reach etcd's revision, before assuming that the revision belongs to another prefix.
 const COMES: Duration = Duration::from_millis(50);
-/// The same where others write to this etcd, and it often brings nothing.
+/// The shorter wait that applies when other clients write to this etcd, because the watch then often has nothing to deliver.
 const COMES_AT_ONCE: Duration = Duration::from_millis(5);
 
-/// See the [module](self).
+/// Coalesces read barrier requests, and runs one check against etcd at a time.
 #[derive(Default)]
 pub struct Recency {
-    /// Questions that were begun.
+    /// The number of checks started.
     begun: AtomicU64,
-    /// The number of the last question that ended, and how it did.
+    /// The sequence number and result of the last completed check.
     last: Mutex<Option<(u64, Result<(), EngineError>)>>,
-    /// Others than us seem to write to this etcd.
+    /// Whether other clients seem to write to this etcd.
     has_others: AtomicBool,
 }
 
 impl Recency {
-    /// Waits until the cache shows what had been acknowledged when this was called.
+    /// Waits until the cache has every write that was acknowledged before this call.
     pub async fn confirm(&self, engine: &EtcdEngine) -> Result<(), EngineError> {
         let before = self.begun.load(Ordering::SeqCst);
         let mut last = self.last.lock().await;
@@ -47,7 +47,7 @@ impl Recency {
 
     async fn ask(&self, engine: &EtcdEngine) -> Result<(), EngineError> {
         engine.check_open()?;
-        // A read through the quorum: its header tells the revision of now.
+        // The header of a linearizable read has etcd's current revision.
         let question = RangeRequest {
             key: engine.layout.format(),
             ..RangeRequest::default()
@@ -65,7 +65,7 @@ impl Recency {
         if is_shown {
             return Ok(());
         }
-        // The watch tells of no revision that is somebody else's. It tells of this one, after all that came before.
+        // The watch does not report revisions outside our prefix. Write the barrier key: its event follows all earlier ones.
         let key = engine.layout.mark();
         let put = PutRequest {
             key: key.clone(),
@@ -73,7 +73,7 @@ impl Recency {
         };
         let done: Result<Done, _> = engine.client.call(proto::PUT, put).await;
         let done = match done {
-            // There is always room for less. Nobody writes then, and the next question finds this revision.
+            // etcd accepts deletes when it is over its quota. No client can put then, so the next check finds this revision.
             Err(status) if is_full(&status) => {
                 let delete = DeleteRequest { key };
                 engine.client.call(proto::DELETE, delete).await
@@ -85,12 +85,14 @@ impl Recency {
         if engine.shows(revision, engine.deadline).await {
             return Ok(());
         }
-        Err(EngineError::failed("the watch on etcd is behind"))
+        Err(EngineError::failed(
+            "timed out waiting for this replica's etcd watch to catch up",
+        ))
     }
 }
 
 impl EtcdEngine {
-    /// Whether the cache comes to a revision in time.
+    /// Returns whether the cache reaches `revision` within `max_wait`.
     pub(super) async fn shows(&self, revision: Revision, patience: Duration) -> bool {
         let mut applied = self.seen.applied.subscribe();
         let comes = applied.wait_for(|at| *at >= revision);

@@ -1,4 +1,4 @@
-//! The parts of a transaction, and whose fault it is that one was refused.
+//! Builders for the parts of an etcd transaction, and the lookup of the precondition that failed.
 
 use bytes::Bytes;
 
@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{Change, Key, Precondition, Revision};
 
-/// The write whose precondition does not hold, and the revision that stands there.
+/// Returns the key whose precondition failed, and its current revision.
 pub fn culprit(
     conditions: &[(Key, Precondition)],
     heads: impl Iterator<Item = Option<Revision>>,
@@ -25,7 +25,7 @@ pub fn culprit(
         });
     match failed {
         Some(((key, _), head)) => (key.clone(), head),
-        // etcd looks at the keys in the transaction that it refuses, so there is one.
+        // Unreachable in practice: etcd reads the revisions in the same transaction that it rejects, so one must differ.
         None => (conditions[0].0.clone(), None),
     }
 }
@@ -55,7 +55,7 @@ pub fn operation(key: Bytes, change: Change) -> RequestOp {
     }
 }
 
-/// Asks at which revision a key stands.
+/// Returns an operation that reads the revisions of a key without its value.
 pub fn head(key: Bytes) -> RequestOp {
     RequestOp {
         op: Some(Op::Range(RangeRequest {

@@ -1,5 +1,5 @@
-//! One watch on etcd for everything: it feeds the cache, tells writers that their changes are there, and is taken up
-//! where it stopped when it breaks.
+//! The single etcd watch on the whole prefix. It updates the cache, wakes writers that wait for their transactions, and resumes
+//! from the last applied revision after an error.
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,16 +23,16 @@ use crate::{
 };
 
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
-/// Writes wait for the watch, so that they too are held up by so much when etcd is back.
+/// The maximum backoff. Writes wait for the watch, so they can be delayed by this long after etcd recovers.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
-/// What the feed tells the engine.
+/// The state shared between the watch task and the engine.
 pub struct Seen {
     pub applied: watch::Sender<Revision>,
     pub writers: Writers,
-    /// `None`: somebody else compacts.
+    /// `None` if this process does not compact etcd.
     pub compactor: Mutex<Option<Compactor>>,
-    /// Why nothing new is seen at present.
+    /// The error that interrupted the watch, until the watch resumes.
     pub interruption: RwLock<Option<String>>,
 }
 
@@ -47,26 +47,26 @@ impl Seen {
     }
 }
 
-/// See the [module](self).
+/// The task that watches etcd and applies its events to the cache.
 pub struct Feed {
     pub client: Arc<Client>,
     pub layout: Layout,
     pub options: StoreOptions,
     pub sink: Arc<dyn Sink>,
     pub seen: Arc<Seen>,
-    /// Everything up to here was applied.
+    /// The revision up to which all events have been applied.
     pub at: Revision,
 }
 
-/// Why a watch ended.
+/// The reason why a watch stream ended.
 enum End {
-    /// etcd does not know the changes any more that come next.
+    /// etcd has compacted the revisions that the watch needs next.
     Compacted,
     Broken(String),
 }
 
 impl Feed {
-    /// Follows for ever.
+    /// Watches forever. It reconnects with backoff after an error and relists after a compaction.
     pub async fn run(mut self) {
         let mut failures = 0_u32;
         loop {
@@ -79,9 +79,9 @@ impl Feed {
                 failures = 0;
             }
             if let Some(why) = ended {
-                tracing::warn!(%why, "the watch on etcd is interrupted");
+                tracing::warn!(%why, "etcd watch failed; retrying");
                 *self.seen.interruption.write() = Some(why);
-                // Half of it at least, so that replicas do not come back all at once.
+                // Jitter the delay to between 50 % and 100 %, so that replicas do not reconnect at the same time.
                 let share = rand::random_range(0.5..1.0);
                 let delay = backoff::exponential(FIRST_PAUSE, LONGEST_PAUSE, failures);
                 tokio::time::sleep(delay.mul_f64(share)).await;
@@ -115,7 +115,7 @@ impl Feed {
                 return self.cancelled(&response);
             }
             if response.created && self.seen.interruption.write().take().is_some() {
-                tracing::info!("the watch on etcd goes on");
+                tracing::info!("etcd watch resumed");
             }
             let is_whole = !response.fragment;
             let is_progress = response.events.is_empty() && !response.created && is_whole;
@@ -132,12 +132,15 @@ impl Feed {
         if response.compact_revision > 0 {
             return End::Compacted;
         }
-        // A token that expired is told like this too.
+        // etcd also cancels a watch when the auth token has expired.
         self.client.forget_token();
-        End::Broken(format!("etcd cancelled it: {}", response.cancel_reason))
+        End::Broken(format!(
+            "etcd cancelled the watch: {}",
+            response.cancel_reason
+        ))
     }
 
-    /// Whole transactions, in their order.
+    /// Applies the events of one or more complete transactions, in order.
     fn apply(&mut self, events: Vec<WatchEvent>) {
         let (mut newest, mut bytes) = (self.at, 0);
         let mut changes = Vec::with_capacity(events.len());
@@ -159,7 +162,9 @@ impl Feed {
             if event.kind == 0 {
                 match self.layout.object(&kv, &self.options) {
                     Ok(object) => changes.push(Applied::Put(object)),
-                    Err(why) => tracing::error!(%why, "what another program wrote is left out"),
+                    Err(why) => {
+                        tracing::error!(%why, "failed to decode an object in etcd, probably written by another program; ignoring it");
+                    }
                 }
             } else if let Some(key) = self.layout.read_key(&kv.key) {
                 changes.push(Applied::Delete { key, revision });
@@ -173,7 +178,7 @@ impl Feed {
         }
     }
 
-    /// Nothing that is an object has changed up to here.
+    /// Handles a progress notification: no object has changed up to `revision`.
     fn reach(&mut self, revision: Revision) {
         if revision > self.at {
             self.sink.progress(revision);
@@ -181,15 +186,15 @@ impl Feed {
         }
     }
 
-    /// Everything up to here was taken over. Blobs have no revision that anyone sees: theirs is passed in silence.
+    /// Records that all events up to `revision` are applied. Blob changes do not advance the cache's own revision.
     fn pass(&mut self, revision: Revision) {
         self.at = self.at.max(revision);
         self.seen.applied.send_replace(self.at);
     }
 
-    /// Takes everything anew.
+    /// Relists all objects and blobs, and replaces the contents of the cache.
     async fn reload(&mut self) -> Result<(), String> {
-        tracing::warn!(from = %self.at, "etcd has compacted changes that were not seen: everything is read anew");
+        tracing::warn!(from = %self.at, "etcd compacted revisions that the watch had not received; relisting all objects");
         let mut pages = load::Pages::new(&self.client, &self.layout, &self.options);
         let mut objects = Vec::new();
         let revision = loop {

@@ -1,5 +1,5 @@
-//! Those who wait for their transactions, and what the watch has brought meanwhile. It may bring a change before etcd's answer says
-//! whose it is, so everything is kept that is newer than the oldest writer.
+//! Matches watch events to pending transactions. The watch can deliver a change before etcd's response reveals the revision of
+//! the transaction, so all changes since the start of the oldest pending transaction are buffered.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -10,31 +10,31 @@ use parking_lot::Mutex;
 
 use crate::{Object, Revision};
 
-/// Changes, others' among them, that are kept at most.
+/// The maximum number of buffered changes, including those of other replicas.
 const MAX_CHANGES: usize = 16_384;
 
-/// See the [module](self).
+/// The pending transactions of this process, and the changes buffered for them.
 #[derive(Default)]
 pub struct Writers(Mutex<Waiting>);
 
 #[derive(Default)]
 struct Waiting {
-    /// By their numbers: what was the newest change when each came.
+    /// The revision of the latest change when each writer registered, keyed by its sequence number.
     writers: BTreeMap<u64, Revision>,
     next: u64,
     newest: Revision,
-    /// In the order of their revisions.
+    /// The buffered changes in revision order.
     changes: VecDeque<Arc<Object>>,
 }
 
-/// One of them, for as long as it waits.
+/// The registration of one pending transaction. Dropping it unregisters the transaction.
 pub struct Writer<'a> {
     among: &'a Writers,
     number: u64,
 }
 
 impl Writers {
-    /// `None`: `most` wait already.
+    /// Registers a writer. Returns `None` if `limit` writers are already pending.
     pub fn join(&self, most: usize) -> Option<Writer<'_>> {
         let waiting = &mut *self.0.lock();
         (waiting.writers.len() < most).then(|| {
@@ -51,7 +51,7 @@ impl Writers {
         self.0.lock().writers.len()
     }
 
-    /// Takes what the watch has brought.
+    /// Buffers changes that the watch delivered.
     pub fn keep(&self, changes: Vec<Arc<Object>>) {
         let mut waiting = self.0.lock();
         if let Some(last) = changes.last() {
@@ -63,7 +63,7 @@ impl Writers {
 }
 
 impl Waiting {
-    /// Drops the transactions that cannot be any writer's, and the oldest of too many.
+    /// Drops changes that no pending writer can own, and the oldest transactions beyond [`MAX_CHANGES`].
     fn forget(&mut self) {
         let oldest = self.writers.values().next().copied();
         let mut past = oldest.unwrap_or(self.newest);
@@ -76,7 +76,7 @@ impl Waiting {
 }
 
 impl Writer<'_> {
-    /// The objects of its transaction. `None`: they were forgotten.
+    /// Returns the objects of the transaction committed at `revision`, or `None` if they were evicted from the buffer.
     pub fn made(self, revision: Revision) -> Option<Vec<Arc<Object>>> {
         let changes = &self.among.0.lock().changes;
         let from = changes.partition_point(|one| one.revision < revision);
@@ -108,7 +108,7 @@ mod tests {
         Arc::new(Object::assemble(key, body, Revision(revision), Revision(1)))
     }
 
-    /// Regression: a replica that was never without a writer held the last 16,384 writes of all others.
+    /// A replica that always has a pending writer must not accumulate 16,384 writes of other replicas.
     #[test]
     fn writers_that_overlap_keep_only_what_may_be_theirs() {
         let writers = Writers::default();
