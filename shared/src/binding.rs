@@ -1,4 +1,4 @@
-//! `work.karmada.io/v1alpha2` bindings: which template goes to which members, and how it is doing there.
+//! ResourceBinding and ClusterResourceBinding (`work.karmada.io/v1alpha2`): a template's target clusters and its status.
 
 use std::collections::BTreeMap;
 
@@ -17,208 +17,208 @@ use crate::{
 };
 
 object! {
-    /// The binding of a namespaced template.
+    /// ResourceBinding records the clusters that a namespaced resource template is scheduled to, and its status in each.
     ResourceBinding, "resourcebindings" in "work.karmada.io" / "v1alpha2", NamespaceResourceScope,
     ResourceBindingSpec, ResourceBindingStatus
 }
 
 object! {
-    /// The binding of a cluster-scoped template.
+    /// ClusterResourceBinding records the clusters that a cluster-scoped resource template is scheduled to, and its status.
     ClusterResourceBinding, "clusterresourcebindings" in "work.karmada.io" / "v1alpha2", ClusterResourceScope,
     ResourceBindingSpec, ResourceBindingStatus
 }
 
 wire! {
-    /// What is bound, and where to.
+    /// The resource template, its scheduling requirements and the scheduling result.
     pub struct ResourceBindingSpec {
-        /// The template.
+        /// The resource template that this binding propagates.
         pub resource: ObjectReference,
-        /// What it refers to (ConfigMaps, Secrets, …) goes along.
+        /// Whether objects that the resource template references, such as ConfigMaps and Secrets, are propagated with it.
         pub propagate_deps: bool,
-        /// What one replica needs.
+        /// The resource requests and node constraints of one replica.
         pub replica_requirements: Option<ReplicaRequirements>,
-        /// How many replicas the template wants.
+        /// The desired number of replicas of the resource template.
         pub replicas: i32,
-        /// The parts of a workload that has several pod templates.
+        /// The components of a workload that has several pod templates.
         pub components: Vec<Component>,
-        /// The decision: members and replicas.
+        /// The scheduling result: the target clusters and their replica counts.
         pub clusters: Vec<TargetCluster>,
-        /// The rules of the policy that claimed the template.
+        /// The placement rules, copied from the policy that claimed the resource template.
         pub placement: Option<Placement>,
-        /// Members that it is being moved away from.
+        /// The evictions in progress, one for each cluster that the workload is leaving.
         pub graceful_eviction_tasks: Vec<GracefulEvictionTask>,
-        /// Bindings that need this one's resource where they are.
+        /// The bindings that depend on this resource. The resource is also propagated to their clusters.
         pub required_by: Vec<BindingSnapshot>,
-        /// Who decides.
+        /// The scheduler for this binding. Evenkeel only schedules bindings of `default-scheduler`.
         pub scheduler_name: String,
-        /// What happens when a member or the application fails.
+        /// The failover behavior for cluster and application failures, copied from the policy.
         pub failover: Option<FailoverBehavior>,
-        /// What is done about an object that is already there.
+        /// How to handle an object that already exists in a member cluster: `Abort` (default) or `Overwrite`.
         pub conflict_resolution: Option<ConflictResolution>,
-        /// A fresh decision is asked for since then.
+        /// Set this to the current time to reschedule the workload from scratch, ignoring its current placement.
         pub reschedule_triggered_at: Option<Time>,
-        /// What is held.
+        /// Suspends scheduling or dispatching for this binding.
         pub suspension: Option<BindingSuspension>,
-        /// Deleting the template leaves the resources in the members.
+        /// Whether the objects stay in the member clusters when the resource template is deleted.
         pub preserve_resources_on_deletion: Option<bool>,
-        /// Which binding is decided first.
+        /// The scheduling priority, resolved from the policy's PriorityClass.
         pub schedule_priority: Option<BindingPriority>,
-        /// Workloads that this one wants to be near to or away from.
+        /// The workload affinity and anti-affinity groups that this workload belongs to.
         pub workload_affinity_groups: Option<WorkloadAffinityGroups>,
     }
 
-    /// Names a template.
+    /// A reference to a resource template.
     pub struct ObjectReference {
-        /// `apps/v1`.
+        /// The API group and version of the resource template, such as `apps/v1`.
         pub api_version: String,
-        /// The kind.
+        /// The kind of the resource template.
         pub kind: String,
-        /// Empty for cluster-scoped ones.
+        /// The namespace of the resource template. Empty if it is cluster-scoped.
         pub namespace: String,
-        /// The name.
+        /// The name of the resource template.
         pub name: String,
-        /// Its UID.
+        /// The UID of the resource template.
         pub uid: String,
-        /// Its version when the binding was last brought up to date.
+        /// The resource version of the resource template when the binding was last updated.
         pub resource_version: String,
     }
 
-    /// What one replica needs.
+    /// The resource requests and node constraints of one replica.
     pub struct ReplicaRequirements {
-        /// The nodes that it may run on.
+        /// The constraints on the nodes that the replica can run on.
         pub node_claim: Option<NodeClaim>,
-        /// What it requests.
+        /// The resources that the replica requests.
         pub resource_request: ResourceList,
-        /// Its namespace.
+        /// The namespace of the replica.
         pub namespace: String,
-        /// Its priority class.
+        /// The name of the replica's PriorityClass.
         pub priority_class_name: String,
     }
 
-    /// Which nodes a replica may run on.
+    /// The constraints on the nodes that a replica can run on.
     pub struct NodeClaim {
-        /// The required part of its node affinity.
+        /// The pod's `requiredDuringSchedulingIgnoredDuringExecution` node affinity.
         pub hard_node_affinity: Option<NodeSelector>,
-        /// Its node selector.
+        /// The pod's node selector.
         pub node_selector: BTreeMap<String, String>,
-        /// The taints that it puts up with.
+        /// The pod's tolerations of node taints.
         pub tolerations: Vec<Toleration>,
     }
 
-    /// One part of a workload that has several pod templates.
+    /// One component of a workload that has several pod templates.
     pub struct Component {
-        /// At most 32 characters.
+        /// The name of the component, at most 32 characters.
         pub name: String,
-        /// How many.
+        /// The desired number of replicas of the component.
         pub replicas: i32,
-        /// What one of them needs.
+        /// The resource requests and node constraints of one replica of the component.
         pub replica_requirements: Option<ReplicaRequirements>,
     }
 
-    /// A member, and how many replicas it gets.
+    /// A target cluster and its replica count.
     pub struct TargetCluster {
-        /// The cluster.
+        /// The name of the cluster.
         pub name: String,
-        /// Its share; 0 for what has no replicas.
+        /// The number of replicas assigned to the cluster. It is 0 for resources without replicas.
         pub replicas: i32,
-        /// Its share of each component.
+        /// The number of replicas of each component assigned to the cluster.
         pub components: Vec<TargetComponent>,
     }
 
-    /// A member's share of a component.
+    /// The replicas of one component in a target cluster.
     pub struct TargetComponent {
-        /// The component.
+        /// The name of the component.
         pub name: String,
-        /// How many.
+        /// The number of replicas of the component assigned to the cluster.
         pub replicas: i32,
     }
 
-    /// A member that a workload is being moved away from.
+    /// An eviction of the workload from one cluster.
     pub struct GracefulEvictionTask {
-        /// The cluster.
+        /// The cluster that the workload is evicted from.
         pub from_cluster: String,
-        /// When the old copy goes.
+        /// When the evicted workload is deleted: `Directly`, `Gracefully` (once its replacement is healthy) or `Never`.
         pub purge_mode: Option<PurgeMode>,
-        /// How many replicas it had.
+        /// The number of replicas that the cluster had before the eviction.
         pub replicas: Option<i32>,
-        /// A CamelCase word, 1 to 32 characters.
+        /// The reason for the eviction, as a CamelCase word of 1 to 32 characters.
         pub reason: String,
-        /// For people; at most 1024 characters.
+        /// A human-readable explanation of the eviction, at most 1024 characters.
         pub message: String,
-        /// Who wrote the task.
+        /// The controller that started the eviction.
         pub producer: String,
-        /// How long the old copy is kept at most, in seconds.
+        /// How many seconds to wait for a healthy replacement before the evicted workload is deleted anyway.
         pub grace_period_seconds: Option<i32>,
-        /// True: keep the old copy until somebody says otherwise.
+        /// If true, the evicted workload is kept until a user sets this field to false or removes the task.
         pub suppress_deletion: Option<bool>,
-        /// State that the new copy is labelled with.
+        /// The state taken from the evicted workload's status, which is set as labels on its replacement.
         pub preserved_label_state: BTreeMap<String, String>,
-        /// When the task was written.
+        /// The time when the eviction started.
         pub creation_timestamp: Option<Time>,
-        /// Where the workload was before.
+        /// The clusters that the workload was scheduled to before the failover.
         pub clusters_before_failover: Vec<String>,
     }
 
-    /// Where a binding that depends on this one is.
+    /// The scheduling result of a binding that depends on this resource.
     pub struct BindingSnapshot {
-        /// Empty for a ClusterResourceBinding.
+        /// The namespace of the binding. Empty for a ClusterResourceBinding.
         pub namespace: String,
-        /// The name.
+        /// The name of the binding.
         pub name: String,
-        /// Its clusters.
+        /// The target clusters of the binding.
         pub clusters: Vec<TargetCluster>,
     }
 
-    /// What is held.
+    /// Suspends scheduling or dispatching for a binding.
     pub struct BindingSuspension {
-        /// Nothing goes to any member.
+        /// If true, changes are not dispatched to any member cluster.
         pub dispatching: Option<bool>,
-        /// Nothing goes to these members.
+        /// The member clusters that changes are not dispatched to.
         pub dispatching_on_clusters: Option<SuspendClusters>,
-        /// No decision is made.
+        /// If true, the binding is not scheduled or rescheduled.
         pub scheduling: Option<bool>,
     }
 
-    /// Which binding is decided first.
+    /// The scheduling priority of a binding.
     pub struct BindingPriority {
-        /// Higher goes first.
+        /// The priority value. Bindings with a higher value are scheduled first.
         pub priority: i32,
     }
 
-    /// Groups of workloads that want to be together or apart.
+    /// The workload affinity and anti-affinity groups of a workload.
     pub struct WorkloadAffinityGroups {
-        /// Together with this one.
+        /// The workload is scheduled to the same clusters as other workloads in this group.
         pub affinity_group: String,
-        /// Apart from this one.
+        /// The workload is scheduled to different clusters than other workloads in this group.
         pub anti_affinity_group: String,
     }
 
-    /// What became of the decision.
+    /// The scheduling status of a binding, and the status of the resource in each cluster.
     pub struct ResourceBindingStatus {
-        /// The generation that was decided on last.
+        /// The generation of the binding that the scheduler last processed.
         pub scheduler_observed_generation: i64,
-        /// The affinity term in use. Its name on the wire is the reference's.
+        /// The `affinityName` of the `clusterAffinities` term that the binding is scheduled with.
         #[serde(rename = "schedulerObservingAffinityName")]
         pub scheduler_observed_affinity_name: String,
-        /// When that was.
+        /// The time when the binding was last scheduled.
         pub last_scheduled_time: Option<Time>,
-        /// `Scheduled`, `FullyApplied`.
+        /// The conditions of the binding, including `Scheduled`, `FullyApplied` and `Degraded`.
         pub conditions: Vec<Condition>,
-        /// One per member, sorted by name.
+        /// The status of the resource in each member cluster, sorted by cluster name.
         pub aggregated_status: Vec<AggregatedStatusItem>,
     }
 
-    /// How the template is doing in one member.
+    /// The status of the resource in one member cluster.
     pub struct AggregatedStatusItem {
-        /// The cluster.
+        /// The name of the cluster.
         pub cluster_name: String,
-        /// The `status` of the object there.
+        /// The `status` of the object in the cluster.
         pub status: Option<Value>,
-        /// Whether it was applied.
+        /// Whether the object was applied to the cluster.
         pub applied: bool,
-        /// Why not.
+        /// The error message, if the object was not applied.
         pub applied_message: String,
-        /// How it is doing.
+        /// The health of the object in the cluster: `Healthy`, `Unhealthy` or `Unknown`.
         pub health: Option<Health>,
     }
 }

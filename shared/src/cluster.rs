@@ -1,4 +1,4 @@
-//! `cluster.karmada.io/v1alpha1` Cluster: a member of the fleet.
+//! Cluster (`cluster.karmada.io/v1alpha1`): a member cluster of the fleet.
 
 use std::collections::BTreeMap;
 
@@ -9,153 +9,153 @@ use crate::{
     wire::{object, wire, words},
 };
 
-/// Amounts by resource name (`cpu`, `memory`, `pods`).
+/// Quantities by resource name (`cpu`, `memory`, `pods`).
 pub type ResourceList = BTreeMap<String, Quantity>;
 
 object! {
-    /// A member cluster: written by its agent, judged by the control plane.
+    /// Cluster represents a member cluster. Its agent reports the status, or the control plane does in push mode.
     Cluster, "clusters" in "cluster.karmada.io" / "v1alpha1", ClusterResourceScope, ClusterSpec, ClusterStatus
 }
 
 words! {
-    /// Who carries the work to the member.
+    /// How resources are delivered to a member cluster.
     pub enum SyncMode {
-        /// The control plane reaches into the member.
+        /// The control plane connects to the member's API server.
         Push = "Push",
-        /// An agent in the member dials out.
+        /// An agent in the member connects to the control plane.
         Pull = "Pull",
     }
 }
 
 wire! {
-    /// What is known of a member from whoever registered it.
+    /// The identity, connection settings and scheduling attributes of a member cluster.
     pub struct ClusterSpec {
-        /// What tells two clusters of one name apart: the UID of the member's `kube-system` namespace.
+        /// The unique ID of the cluster, which is the UID of its `kube-system` namespace.
         pub id: String,
-        /// Required.
+        /// `Pull` if an agent connects to the control plane, `Push` if the control plane connects to the cluster. Required.
         pub sync_mode: Option<SyncMode>,
-        /// `https://host:port` of the member's own API server.
+        /// The URL of the cluster's API server, such as `https://host:6443`.
         pub api_endpoint: String,
-        /// Where the control plane finds a token and CA for the member.
+        /// The Secret with the token and CA bundle that the control plane uses to connect to the cluster.
         pub secret_ref: Option<LocalSecretReference>,
-        /// The same, of an identity that may only impersonate.
+        /// The Secret with a token for impersonation. Accepted for compatibility with Karmada; Evenkeel does not use it.
         pub impersonator_secret_ref: Option<LocalSecretReference>,
-        /// The member's certificate is not verified.
+        /// If true, the control plane does not verify the serving certificate of the cluster's API server.
         #[serde(rename = "insecureSkipTLSVerification")]
         pub insecure_skip_tls_verification: bool,
-        /// `http`, `https` or `socks5` proxy through which the control plane reaches the member.
+        /// The URL of an `http`, `https` or `socks5` proxy through which the control plane connects to the cluster.
         #[serde(rename = "proxyURL")]
         pub proxy_url: String,
-        /// Headers for that proxy.
+        /// HTTP headers for the proxy. Not supported: the control plane does not connect in push mode if this is set.
         pub proxy_header: BTreeMap<String, String>,
-        /// The cloud provider.
+        /// The name of the cloud provider, for use in field selectors and spread constraints.
         pub provider: String,
-        /// The region.
+        /// The region of the cluster, for use in field selectors and spread constraints.
         pub region: String,
-        /// Deprecated: one entry of `zones`.
+        /// Deprecated: use `zones`. The two fields cannot be set together.
         pub zone: String,
-        /// The failure zones that the member spans.
+        /// The availability zones that the cluster spans.
         pub zones: Vec<String>,
-        /// What keeps work away.
+        /// The taints of the cluster. They repel workloads whose policy has no matching `clusterTolerations`.
         pub taints: Vec<Taint>,
-        /// Node sizes that capacity is reported by.
+        /// The grades by which nodes are counted in `status.resourceSummary.allocatableModelings`.
         pub resource_models: Vec<ResourceModel>,
     }
 
-    /// A Secret in the control plane.
+    /// A reference to a Secret in the control plane.
     pub struct LocalSecretReference {
-        /// Its namespace.
+        /// The namespace of the Secret.
         pub namespace: String,
-        /// Its name.
+        /// The name of the Secret.
         pub name: String,
     }
 
-    /// A class of nodes by their free resources.
+    /// A grade of nodes, defined by ranges of free resources.
     pub struct ResourceModel {
-        /// The place in the order of sizes, from 0.
+        /// The number of the grade, from 0. A higher grade has more free resources.
         pub grade: u64,
-        /// One range per resource, `min` inclusive, `max` exclusive.
+        /// The range of each resource in this grade.
         pub ranges: Vec<ResourceModelRange>,
     }
 
-    /// The bounds of one resource in a class.
+    /// The range of one resource in a grade.
     pub struct ResourceModelRange {
-        /// `cpu`, `memory`, …
+        /// The name of the resource, such as `cpu` or `memory`.
         pub name: String,
-        /// Inclusive.
+        /// The inclusive lower bound.
         pub min: Quantity,
-        /// Exclusive.
+        /// The exclusive upper bound.
         pub max: Quantity,
     }
 
-    /// What the agent reports, and what the monitor makes of its silence.
+    /// The observed state of a member cluster.
     pub struct ClusterStatus {
-        /// The member's git version (`v1.36.2`).
+        /// The Kubernetes version of the cluster, such as `v1.36.2`.
         pub kubernetes_version: String,
-        /// What the member serves, sorted by group and version, without subresources.
+        /// The API resources that the cluster serves, sorted by group and version. Subresources are omitted.
         pub api_enablements: Vec<ApiEnablement>,
-        /// `Ready`, `CompleteAPIEnablements`, and those of others.
+        /// The conditions of the cluster, including `Ready` and `CompleteAPIEnablements`.
         pub conditions: Vec<Condition>,
-        /// How many nodes there are.
+        /// The number of nodes in the cluster.
         pub node_summary: Option<NodeSummary>,
-        /// What they hold.
+        /// The allocatable and requested resources of the cluster's nodes.
         pub resource_summary: Option<ResourceSummary>,
-        /// Actions asked for by a remedy; never the agent's to write.
+        /// The actions that a Karmada Remedy requests for the cluster. The agent never changes this field.
         pub remedy_actions: Vec<String>,
     }
 
-    /// The resources of one group and version.
+    /// The API resources of one group and version.
     pub struct ApiEnablement {
-        /// `v1`, `apps/v1`.
+        /// The API group and version, such as `v1` or `apps/v1`.
         pub group_version: String,
-        /// Sorted by name.
+        /// The resources in this group and version, sorted by name.
         pub resources: Vec<ApiResource>,
     }
 
-    /// One resource that a member serves.
+    /// One API resource that a cluster serves.
     pub struct ApiResource {
-        /// The plural.
+        /// The plural name of the resource, such as `deployments`.
         pub name: String,
-        /// The kind.
+        /// The kind of the resource, such as `Deployment`.
         pub kind: String,
     }
 
-    /// Nodes of a member.
+    /// The number of nodes in a cluster.
     pub struct NodeSummary {
-        /// All of them.
+        /// The total number of nodes.
         pub total_num: i32,
-        /// Those whose Ready condition is True.
+        /// The number of nodes whose Ready condition is True.
         pub ready_num: i32,
     }
 
-    /// Resources of a member.
+    /// The allocatable and requested resources of a cluster's nodes.
     pub struct ResourceSummary {
-        /// Allocatable of all nodes.
+        /// The sum of the allocatable resources of all nodes.
         pub allocatable: ResourceList,
-        /// Requested by pods that no node was found for yet.
+        /// The sum of the requests of pods that are not scheduled to a node yet.
         pub allocating: ResourceList,
-        /// Requested by pods on nodes that did not finish.
+        /// The sum of the requests of scheduled pods that have not terminated.
         pub allocated: ResourceList,
-        /// Nodes by class of free resources.
+        /// The number of nodes in each grade of `spec.resourceModels`.
         pub allocatable_modelings: Vec<AllocatableModeling>,
     }
 
-    /// How many nodes are of a class.
+    /// The number of nodes in one grade.
     pub struct AllocatableModeling {
-        /// The class: `spec.resourceModels[].grade`.
+        /// The grade, as defined in `spec.resourceModels`.
         pub grade: u64,
-        /// The number of nodes.
+        /// The number of nodes in the grade.
         pub count: i64,
     }
 }
 
 impl Cluster {
-    /// The condition of this type, if any.
+    /// Returns the condition of this type, if any.
     pub fn condition(&self, type_: &str) -> Option<&Condition> {
         crate::condition::find(&self.status.as_ref()?.conditions, type_)
     }
 
-    /// Whether its Ready condition is True.
+    /// Returns whether the Ready condition is True.
     pub fn is_ready(&self) -> bool {
         self.condition(crate::well_known::READY)
             .is_some_and(|ready| ready.status == "True")

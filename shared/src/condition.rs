@@ -1,14 +1,14 @@
-//! Conditions: finding and setting them.
+//! Helpers for status conditions, like those in apimachinery's `meta` package.
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
-/// The condition of this type, if any.
+/// Returns the condition of this type, if any.
 pub fn find<'a>(conditions: &'a [Condition], type_: &str) -> Option<&'a Condition> {
     conditions.iter().find(|condition| condition.type_ == type_)
 }
 
-/// A condition that begins now; times are kept by the second, as on the wire.
+/// Builds a condition that transitions at `now`, truncated to seconds as in the serialized form.
 pub fn new(type_: &str, status: &str, reason: &str, message: &str, now: Timestamp) -> Condition {
     Condition {
         type_: type_.to_owned(),
@@ -20,8 +20,8 @@ pub fn new(type_: &str, status: &str, reason: &str, message: &str, now: Timestam
     }
 }
 
-/// Sets the condition of `wanted`'s type. `lastTransitionTime` moves only when the status changes. Returns whether
-/// anything changed.
+/// Adds or replaces the condition of the same type, and returns whether anything changed. `lastTransitionTime` is only
+/// updated if the status changes.
 pub fn set(conditions: &mut Vec<Condition>, mut wanted: Condition) -> bool {
     let Some(current) = conditions
         .iter_mut()
@@ -40,7 +40,7 @@ pub fn set(conditions: &mut Vec<Condition>, mut wanted: Condition) -> bool {
     true
 }
 
-/// The moment without its fraction of a second.
+/// Truncates a timestamp to whole seconds.
 pub fn whole_second(moment: Timestamp) -> Timestamp {
     Timestamp::from_second(moment.as_second()).unwrap_or(moment)
 }

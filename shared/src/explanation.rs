@@ -1,5 +1,5 @@
-//! `placement.evenkeel.io/v1alpha1` explanations: why a workload is where it is. Nobody writes them: they are made when
-//! they are read.
+//! Placement explanations (`placement.evenkeel.io/v1alpha1`): read-only virtual resources that explain a scheduling result.
+//! They are computed on each read.
 
 use crate::{
     binding::ObjectReference,
@@ -8,119 +8,119 @@ use crate::{
 };
 
 object! {
-    /// Why a workload is where it is: every cluster with what speaks for or against it.
+    /// PlacementExplanation shows why each cluster was or was not selected for a workload. It is computed on each read.
     PlacementExplanation, "placementexplanations" in "placement.evenkeel.io" / "v1alpha1", NamespaceResourceScope,
     ExplanationSpec, ExplanationStatus
 }
 
 object! {
-    /// The same for a cluster-scoped object.
+    /// ClusterPlacementExplanation shows why each cluster was or was not selected for a cluster-scoped resource.
     ClusterPlacementExplanation, "clusterplacementexplanations" in "placement.evenkeel.io" / "v1alpha1",
     ClusterResourceScope, ExplanationSpec, ExplanationStatus
 }
 
 wire! {
-    /// What is explained.
+    /// The resource template whose placement is explained.
     pub struct ExplanationSpec {
-        /// The template.
+        /// A reference to the resource template.
         pub resource: ObjectReference,
-        /// The policy that claims it: `namespace/name`, or the name of a cluster-wide one.
+        /// The policy that claimed the template: `namespace/name`, or only the name for a ClusterPropagationPolicy.
         pub policy: String,
-        /// How many replicas it wants.
+        /// The desired number of replicas of the resource template.
         pub replicas: i32,
     }
 
-    /// The decision as it would be made now, and how it comes about.
+    /// The result that the scheduler would produce now, with its reasons.
     pub struct ExplanationStatus {
-        /// Whether it is placed as the policy asks.
+        /// Whether the workload can be scheduled as its policy requires.
         pub scheduled: Option<bool>,
-        /// Why, in one word: that of the binding's Scheduled condition.
+        /// The CamelCase reason for the result, as in the binding's `Scheduled` condition.
         pub reason: String,
-        /// Where it is, and why the other clusters were not chosen.
+        /// A human-readable summary of the result and of why other clusters were not selected.
         pub summary: String,
-        /// Clusters in the fleet.
+        /// The total number of clusters in the fleet.
         pub fleet: i64,
-        /// Where it goes, where it is, and what it leaves.
+        /// The clusters that the workload is scheduled to, runs in, or is being evicted from.
         pub clusters: Vec<ClusterExplanation>,
-        /// All other clusters, by what speaks against them.
+        /// All other clusters, grouped by the reason that they were not selected.
         pub others: Vec<ClusterGroup>,
-        /// The affinity terms that were tried before the one that counts.
+        /// The `clusterAffinities` terms that were tried and rejected before the final one.
         pub tried: Vec<TermExplanation>,
-        /// The topology spread constraints.
+        /// The state of each topology spread constraint.
         pub constraints: Vec<SpreadExplanation>,
     }
 
-    /// One cluster that has the workload, or gets it.
+    /// A cluster that runs the workload or is selected for it.
     pub struct ClusterExplanation {
-        /// The cluster.
+        /// The name of the cluster.
         pub name: String,
-        /// Replicas that it is to have.
+        /// The number of replicas assigned to the cluster.
         pub replicas: i64,
-        /// Replicas that its agent reports.
+        /// The number of replicas that the cluster reports.
         pub running: Option<i64>,
-        /// How the copy is doing.
+        /// The health of the workload in the cluster: `Healthy`, `Unhealthy` or `Unknown`.
         pub health: Option<Health>,
-        /// Replicas that it has room for, those included that it has; absent where that does not matter.
+        /// The cluster's capacity in replicas, including those that it already runs. Omitted if capacity is not considered.
         pub room: Option<i64>,
-        /// Why.
+        /// Why the cluster was selected, or why the workload is leaving it.
         pub reason: String,
     }
 
-    /// Clusters that have one thing in common.
+    /// Clusters that were not selected for the same reason.
     pub struct ClusterGroup {
-        /// What speaks against them.
+        /// Why these clusters were not selected.
         pub reason: String,
-        /// How many they are.
+        /// The number of clusters in the group.
         pub count: i64,
-        /// Their names; of very many not all.
+        /// The names of the clusters. The list is truncated for large groups.
         pub names: Vec<String>,
     }
 
-    /// An affinity term that does not do.
+    /// A `clusterAffinities` term that could not be satisfied.
     pub struct TermExplanation {
-        /// Its name.
+        /// The `affinityName` of the term.
         pub name: String,
-        /// Why it does not do.
+        /// Why the term could not be satisfied.
         pub reason: String,
-        /// All clusters, by what speaks against them.
+        /// All clusters, grouped by their result under this term.
         pub clusters: Vec<ClusterGroup>,
     }
 
-    /// One topology spread constraint over the fleet.
+    /// The state of one topology spread constraint across the fleet.
     pub struct SpreadExplanation {
-        /// The label whose values are the domains.
+        /// The key of the node label whose values are the topology domains.
         pub topology_key: String,
-        /// `DoNotSchedule` or `ScheduleAnyway`.
+        /// The constraint's `whenUnsatisfiable`: `DoNotSchedule` or `ScheduleAnyway`.
         pub when_unsatisfiable: String,
-        /// What the skew may be.
+        /// The maximum permitted skew.
         pub max_skew: i64,
-        /// How many domains there must be for the minimum to count.
+        /// The minimum number of eligible domains. With fewer domains, the global minimum counts as 0.
         pub min_domains: i64,
-        /// Under the decision.
+        /// The skew of the scheduling result.
         pub planned: Skew,
-        /// Under what the agents report.
+        /// The skew of the pods that the clusters report.
         pub actual: Skew,
-        /// By value.
+        /// The replica counts of each domain, sorted by label value.
         pub domains: Vec<DomainExplanation>,
     }
 
-    /// How even a spread is.
+    /// The skew of a distribution of replicas over topology domains.
     pub struct Skew {
-        /// Replicas in the emptiest domain that counts; 0 while there are too few domains.
+        /// The smallest replica count of any eligible domain, or 0 if there are fewer domains than `minDomains`.
         pub minimum: i64,
-        /// How many more the fullest has.
+        /// The largest replica count of any domain, minus `minimum`.
         pub skew: i64,
     }
 
-    /// One domain.
+    /// One topology domain.
     pub struct DomainExplanation {
-        /// The value of the label.
+        /// The value of the topology label.
         pub value: String,
-        /// Replicas under the decision.
+        /// The number of replicas that the scheduling result puts in the domain.
         pub planned: i64,
-        /// Replicas that the agents report.
+        /// The number of replicas that the clusters report in the domain.
         pub actual: i64,
-        /// Whether it counts for the minimum.
+        /// Whether the domain is eligible, and so counts towards the global minimum.
         pub counted: bool,
     }
 }

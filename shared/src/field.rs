@@ -1,8 +1,8 @@
-//! What is wrong with a field of an object, in the words of the Kubernetes API.
+//! Field validation errors with the types and messages of Kubernetes' `field.Error`.
 
 use std::fmt;
 
-/// The kinds of field error; `as_str` is the `reason` of a Status cause.
+/// The type of a field error. `as_str` returns the `reason` of a Status cause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum FieldErrorKind {
     Required,
@@ -32,12 +32,12 @@ impl FieldErrorKind {
     }
 }
 
-/// One error, at one path (`spec.placement.spreadConstraints[0].maxGroups`).
+/// A validation error at one field path, such as `spec.placement.spreadConstraints[0].maxGroups`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FieldError {
     pub kind: FieldErrorKind,
     pub path: String,
-    /// The whole message of the cause, the human form of the kind included: `Invalid value: "x": must be …`.
+    /// The full message of the Status cause, including the error type: `Invalid value: "x": must be …`.
     pub message: String,
 }
 
@@ -73,8 +73,8 @@ impl FieldError {
         )
     }
 
-    /// `value` is printed as JSON prints it: text in quotes, numbers and booleans bare. Within lists and objects three
-    /// characters that HTML knows are escaped, as the reference server does.
+    /// Builds an "Invalid value" error. `value` is printed as JSON. Inside lists and objects, `<`, `>` and `&` are escaped,
+    /// as kube-apiserver does.
     pub fn invalid(path: impl Into<String>, value: &serde_json::Value, detail: &str) -> Self {
         Self::with_detail(
             FieldErrorKind::Invalid,
@@ -160,7 +160,7 @@ fn shown(value: &serde_json::Value) -> String {
     }
 }
 
-/// JSON as it may stand in HTML.
+/// Escapes `<`, `>` and `&` in JSON text, as Go's `encoding/json` does.
 pub fn without_html(json: &str) -> String {
     json.replace('<', "\\u003c")
         .replace('>', "\\u003e")

@@ -1,13 +1,12 @@
-//! The protocol of Evenkeel: what the control plane and the agents say to each other, as plain types and rules.
+//! The API types, validation and helpers that Evenkeel's control plane and agent share.
 //!
-//! Nothing here does I/O, waits or reads a clock.
+//! This crate does no I/O, never blocks and never reads a clock.
 //!
-//! Kinds: [`cluster`], [`hosted`], [`work`], [`binding`], [`policy`] with [`placement`], [`overrides`],
-//! [`topology`], [`explanation`].
-//! Words: [`names`] of derived objects, [`well_known`] (labels, annotations, conditions), [`identity`] of agents.
-//! Input: [`decode`] finds wrong types and unknown fields.
-//! Liveness: [`health`] of an API server, as whoever probes it judges.
-//! Rules: [`validate`], [`condition`], [`taint`], [`quantity`], [`selector`], [`validate::names`] of names, and [`field`] for what is wrong with an object.
+//! - API types: [`cluster`], [`hosted`], [`work`], [`binding`], [`policy`], [`placement`], [`overrides`], [`topology`],
+//!   [`explanation`] and [`rebalancer`], with their schemas in [`openapi`].
+//! - Names: [`names`] of derived objects, [`well_known`] labels, annotations and conditions, and the [`identity`] of agents.
+//! - Decoding and validation: [`json`], [`decode`], [`validate`] and [`field`] errors.
+//! - Helpers: [`condition`], [`taint`], [`quantity`], [`selector`], [`job`], [`backoff`] and API server [`health`].
 #![deny(missing_docs)]
 
 pub mod backoff;

@@ -1,18 +1,18 @@
-//! Names of objects that are derived from others, the reference's exactly, so that its agents and tools find them.
+//! The names of derived objects. They match Karmada's exactly, so that Karmada's agents and tools find the objects.
 
-/// The namespace of a member's Works is this and the cluster's name.
+/// The prefix of a cluster's execution namespace, which holds its Works. The cluster's name follows it.
 pub const EXECUTION_NAMESPACE_PREFIX: &str = "karmada-es-";
-/// Where leases and members' Secrets are.
+/// The namespace of the clusters' Leases and Secrets.
 pub const CLUSTER_NAMESPACE: &str = "karmada-cluster";
-/// Where the reference's own components are; never propagated.
+/// The namespace of Karmada's own components. It is never propagated.
 pub const SYSTEM_NAMESPACE: &str = "karmada-system";
 
-/// The namespace of a member's Works.
+/// Returns the execution namespace of a cluster.
 pub fn execution_namespace(cluster: &str) -> String {
     format!("{EXECUTION_NAMESPACE_PREFIX}{cluster}")
 }
 
-/// The member whose Works are in this namespace.
+/// Returns the cluster that an execution namespace belongs to.
 pub fn cluster_of_namespace(namespace: &str) -> Option<&str> {
     namespace
         .strip_prefix(EXECUTION_NAMESPACE_PREFIX)
@@ -22,14 +22,14 @@ pub fn cluster_of_namespace(namespace: &str) -> Option<&str> {
 /// The namespace of the agent's identity and service account in a member.
 pub const AGENT_NAMESPACE: &str = "evenkeel-system";
 
-/// Whether templates in this namespace are never propagated.
+/// Returns whether a namespace is reserved, so that its objects are never propagated.
 pub fn is_reserved_namespace(namespace: &str) -> bool {
     namespace == SYSTEM_NAMESPACE
         || namespace == CLUSTER_NAMESPACE
         || namespace.starts_with(EXECUTION_NAMESPACE_PREFIX)
 }
 
-/// The name of the Work of a template; `namespace` is empty for cluster-scoped ones.
+/// Returns the name of a resource template's Works. `namespace` is empty for a cluster-scoped template.
 pub fn work_name(kind: &str, name: &str, namespace: &str) -> String {
     let name = plain(name);
     let key = if namespace.is_empty() {
@@ -40,12 +40,12 @@ pub fn work_name(kind: &str, name: &str, namespace: &str) -> String {
     format!("{name}-{}", digest(&key.to_lowercase()))
 }
 
-/// The name of the binding of a template.
+/// Returns the name of a resource template's binding.
 pub fn binding_name(kind: &str, name: &str) -> String {
     plain(&format!("{name}-{kind}"))
 }
 
-/// A short name for a binding that fits in a label's value; `namespace` is empty for cluster-scoped ones.
+/// Returns a hash of a binding's name that fits in a label value. `namespace` is empty for a ClusterResourceBinding.
 pub fn binding_reference_key(namespace: &str, name: &str) -> String {
     if namespace.is_empty() {
         digest(name)
@@ -80,26 +80,26 @@ pub fn sanitized(text: &str) -> String {
     }
 }
 
-/// The 64-bit FNV-1a hash.
+/// Returns the 64-bit FNV-1a hash.
 pub fn fnv1a_64(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
     })
 }
 
-/// RBAC names hold colons and capitals, which most names may not.
+/// Replaces colons and upper-case letters, which RBAC names may contain but most other names may not.
 fn plain(name: &str) -> String {
     name.replace(':', ".").to_lowercase()
 }
 
-/// The 32-bit FNV-1a hash.
+/// Returns the 32-bit FNV-1a hash.
 pub fn fnv1a_32(bytes: &[u8]) -> u32 {
     bytes.iter().fold(0x811c_9dc5, |hash, byte| {
         (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193)
     })
 }
 
-/// FNV-1a (32 bits) in decimal, each digit written as a letter that makes no words.
+/// Returns the 32-bit FNV-1a hash in decimal, encoded like Kubernetes' `rand.SafeEncodeString`.
 fn digest(key: &str) -> String {
     const ALPHABET: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
     fnv1a_32(key.as_bytes())

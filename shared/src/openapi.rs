@@ -1,5 +1,5 @@
-//! The schemas of the types on the wire, in OpenAPI v3: made of the types themselves and of what is written about their
-//! fields.
+//! OpenAPI v3 schemas of the API types, generated from the types and their doc comments. `kubectl explain` shows those
+//! comments.
 
 use std::collections::BTreeMap;
 
@@ -13,9 +13,9 @@ use serde_json::{Map, Value, json};
 
 use crate::quantity::Quantity;
 
-/// A type with a schema.
+/// A type that has an OpenAPI schema.
 pub trait Shape {
-    /// The schema, as a structural schema of a CustomResourceDefinition would have it.
+    /// Returns the schema, in the form of a CRD's structural schema.
     fn shape() -> Value;
 }
 
@@ -39,56 +39,56 @@ shapes! {
     u64 => {"type": "integer", "format": "int64", "minimum": 0},
     Time => {"type": "string", "format": "date-time"},
     Quantity => {"x-kubernetes-int-or-string": true},
-    // Whatever an object of any kind has there.
+    // Arbitrary JSON.
     Value => {"x-kubernetes-preserve-unknown-fields": true},
     LabelSelector => {"type": "object", "x-kubernetes-map-type": "atomic", "properties": {
         "matchLabels": {"type": "object", "additionalProperties": {"type": "string"},
-            "description": "Labels with their values, all of which must be there."},
+            "description": "Labels that an object must have, with exactly these values."},
         "matchExpressions": {"type": "array", "x-kubernetes-list-type": "atomic",
-            "description": "Requirements, all of which must be met.",
+            "description": "Label requirements that an object must all meet.",
             "items": {"type": "object", "required": ["key", "operator"], "properties": {
-                "key": {"type": "string", "description": "The label."},
+                "key": {"type": "string", "description": "The label key that the requirement applies to."},
                 "operator": {"type": "string", "description": "In, NotIn, Exists or DoesNotExist."},
                 "values": {"type": "array", "x-kubernetes-list-type": "atomic", "items": {"type": "string"},
-                    "description": "For In and NotIn."}}}}}},
+                    "description": "The values for In and NotIn. Must be empty for Exists and DoesNotExist."}}}}}},
     NodeSelectorRequirement => {"type": "object", "required": ["key", "operator"], "properties": {
-        "key": {"type": "string", "description": "What is compared."},
+        "key": {"type": "string", "description": "The label or field that the requirement applies to."},
         "operator": {"type": "string", "description": "In, NotIn, Exists, DoesNotExist, Gt or Lt."},
         "values": {"type": "array", "x-kubernetes-list-type": "atomic", "items": {"type": "string"},
-            "description": "What it is compared with."}}},
+            "description": "The values that the operator compares with."}}},
     Toleration => {"type": "object", "properties": {
-        "key": {"type": "string", "description": "The taint's key; empty with Exists: all."},
-        "operator": {"type": "string", "description": "Equal or Exists."},
-        "value": {"type": "string", "description": "The taint's value, with Equal."},
-        "effect": {"type": "string", "description": "The taint's effect; empty: all."},
+        "key": {"type": "string", "description": "The taint key to tolerate. An empty key with Exists tolerates all keys."},
+        "operator": {"type": "string", "description": "Equal (default) or Exists, which matches any value."},
+        "value": {"type": "string", "description": "The taint value to tolerate if the operator is Equal."},
+        "effect": {"type": "string", "description": "The taint effect to tolerate. If empty, all effects are tolerated."},
         "tolerationSeconds": {"type": "integer", "format": "int64",
-            "description": "How long a NoExecute taint is tolerated; absent: for good."}}},
+            "description": "How many seconds a NoExecute taint is tolerated before eviction. If unset, it is tolerated forever."}}},
     TopologySpreadConstraint => {"type": "object", "required": ["maxSkew", "topologyKey", "whenUnsatisfiable"], "properties": {
-        "maxSkew": {"type": "integer", "format": "int32", "description": "How uneven the spread may be."},
-        "minDomains": {"type": "integer", "format": "int32", "description": "How many domains there are to be."},
-        "topologyKey": {"type": "string", "description": "The label that makes domains."},
-        "whenUnsatisfiable": {"type": "string", "description": "DoNotSchedule or ScheduleAnyway."},
+        "maxSkew": {"type": "integer", "format": "int32", "description": "The maximum difference in pod count between domains."},
+        "minDomains": {"type": "integer", "format": "int32", "description": "The minimum number of domains. With fewer, the global minimum is 0."},
+        "topologyKey": {"type": "string", "description": "The key of the node label whose values are the topology domains."},
+        "whenUnsatisfiable": {"type": "string", "description": "DoNotSchedule enforces the constraint; ScheduleAnyway only prefers it."},
         "labelSelector": {"type": "object", "x-kubernetes-map-type": "atomic", "x-kubernetes-preserve-unknown-fields": true,
-            "description": "What is counted."},
+            "description": "Selects the pods that are counted in each domain."},
         "matchLabelKeys": {"type": "array", "x-kubernetes-list-type": "atomic", "items": {"type": "string"},
-            "description": "Labels whose values narrow down what is counted."},
-        "nodeAffinityPolicy": {"type": "string", "description": "Honor or Ignore."},
-        "nodeTaintsPolicy": {"type": "string", "description": "Honor or Ignore."}}},
+            "description": "Pod label keys whose values further restrict the pods that are counted."},
+        "nodeAffinityPolicy": {"type": "string", "description": "Whether node affinity limits the domains: Honor or Ignore."},
+        "nodeTaintsPolicy": {"type": "string", "description": "Whether node taints limit the domains: Honor or Ignore."}}},
     Taint => {"type": "object", "required": ["effect", "key"], "properties": {
-        "key": {"type": "string", "description": "Its key."},
-        "value": {"type": "string", "description": "Its value."},
-        "effect": {"type": "string", "description": "NoSchedule, PreferNoSchedule or NoExecute."},
-        "timeAdded": {"type": "string", "format": "date-time", "description": "Since when, with NoExecute."}}},
+        "key": {"type": "string", "description": "The key of the taint."},
+        "value": {"type": "string", "description": "The value of the taint."},
+        "effect": {"type": "string", "description": "The effect of the taint, such as NoSchedule or NoExecute."},
+        "timeAdded": {"type": "string", "format": "date-time", "description": "The time when the taint was added."}}},
     Condition => {"type": "object",
         "required": ["lastTransitionTime", "message", "reason", "status", "type"], "properties": {
-        "type": {"type": "string", "description": "What it is about."},
+        "type": {"type": "string", "description": "The type of the condition, in CamelCase."},
         "status": {"type": "string", "description": "True, False or Unknown.", "enum": ["True", "False", "Unknown"]},
         "observedGeneration": {"type": "integer", "format": "int64",
-            "description": "The generation of the object that was looked at."},
+            "description": "The metadata.generation that the condition is based on."},
         "lastTransitionTime": {"type": "string", "format": "date-time",
-            "description": "When the status last changed."},
-        "reason": {"type": "string", "description": "Why, in one word."},
-        "message": {"type": "string", "description": "Why, for people."}}},
+            "description": "The time when the status last changed."},
+        "reason": {"type": "string", "description": "The CamelCase reason for the condition's status."},
+        "message": {"type": "string", "description": "A human-readable explanation of the condition's status."}}},
 }
 
 impl Shape for NodeSelector {
@@ -118,7 +118,7 @@ impl<T: Shape> Shape for BTreeMap<String, T> {
     }
 }
 
-/// A struct of these fields: name, schema, description.
+/// Returns the schema of an object. Each field is a name, a schema and a description.
 pub(crate) fn structure(description: &str, fields: Vec<(String, Value, String)>) -> Value {
     let properties = fields
         .into_iter()
@@ -130,7 +130,7 @@ pub(crate) fn structure(description: &str, fields: Vec<(String, Value, String)>)
     )
 }
 
-/// A schema with the words for this place.
+/// Sets the description of a schema, unless the description is empty.
 pub(crate) fn described(mut shape: Value, description: &str) -> Value {
     let description = description.trim();
     if !description.is_empty() {
@@ -139,7 +139,7 @@ pub(crate) fn described(mut shape: Value, description: &str) -> Value {
     shape
 }
 
-/// The name of a field on the wire: in camel case, unless it is renamed.
+/// Returns the JSON name of a field: its serde rename, or else its name in camel case.
 pub(crate) fn field_name(name: &str, renamed: Option<&str>) -> String {
     if let Some(renamed) = renamed {
         return renamed.to_owned();
@@ -154,7 +154,7 @@ pub(crate) fn field_name(name: &str, renamed: Option<&str>) -> String {
     camel
 }
 
-/// What is written above an item, as one text.
+/// Concatenates the doc comments in a list of attributes.
 macro_rules! docs {
     () => { "" };
     (#[doc = $line:literal] $($rest:tt)*) => { concat!($line, crate::openapi::docs!($($rest)*)) };
@@ -162,7 +162,7 @@ macro_rules! docs {
 }
 pub(crate) use docs;
 
-/// The name that a field is renamed to, if it is.
+/// Extracts the `serde(rename)` value from a list of attributes.
 macro_rules! renamed {
     () => { None };
     (#[serde(rename = $name:literal)] $($rest:tt)*) => { Some($name) };
@@ -183,7 +183,8 @@ mod tests {
         let spec = &cluster["properties"]["spec"]["properties"];
         assert_eq!(
             spec["syncMode"],
-            json!({"type": "string", "enum": ["Push", "Pull"], "description": "Required."})
+            json!({"type": "string", "enum": ["Push", "Pull"], "description":
+                "`Pull` if an agent connects to the control plane, `Push` if the control plane connects to the cluster. Required."})
         );
         assert_eq!(spec["proxyURL"]["type"], "string");
         assert_eq!(

@@ -1,4 +1,4 @@
-//! `policy.karmada.io/v1alpha1` override policies: how a template differs from member to member.
+//! Override policies (`policy.karmada.io/v1alpha1`): per-cluster changes to propagated resources.
 
 use std::collections::BTreeMap;
 
@@ -11,140 +11,140 @@ use crate::{
 };
 
 object! {
-    /// Overrides templates of its own namespace.
+    /// OverridePolicy changes resources of its own namespace per cluster before they are applied.
     OverridePolicy, "overridepolicies" in "policy.karmada.io" / "v1alpha1", NamespaceResourceScope, OverrideSpec
 }
 
 object! {
-    /// Overrides templates of any namespace, before the namespaced ones do.
+    /// ClusterOverridePolicy changes resources of any namespace per cluster. It is applied before OverridePolicies.
     ClusterOverridePolicy, "clusteroverridepolicies" in "policy.karmada.io" / "v1alpha1", ClusterResourceScope,
     OverrideSpec
 }
 
 words! {
-    /// What is done at a place.
+    /// The operation that an overrider performs.
     pub enum OverriderOperator {
-        /// Something is put there.
+        /// Adds a value.
         Add = "add",
-        /// What is there goes.
+        /// Removes a value.
         Remove = "remove",
-        /// What is there becomes something else.
+        /// Replaces a value.
         Replace = "replace",
     }
 
-    /// A part of an image's name: `registry/repository:tag`.
+    /// A component of an image reference of the form `registry/repository:tag`.
     pub enum ImageComponent {
-        /// `registry.example.com:5000`
+        /// The registry, such as `registry.example.com:5000`.
         Registry = "Registry",
-        /// `team/app`
+        /// The repository, such as `team/app`.
         Repository = "Repository",
-        /// `v1`, or `@sha256:…`
+        /// The tag or digest, such as `v1` or `@sha256:…`.
         Tag = "Tag",
     }
 }
 
 wire! {
-    /// What is overridden, where, and how.
+    /// The resources to override, and the rules for each cluster.
     pub struct OverrideSpec {
-        /// Which templates; empty: all.
+        /// The resource templates that the policy applies to. If empty, it applies to all.
         pub resource_selectors: Vec<ResourceSelector>,
-        /// In order; each for the clusters that it selects.
+        /// The override rules. They are applied in order, each in the clusters that it selects.
         pub override_rules: Vec<RuleWithCluster>,
-        /// Deprecated: the one rule's clusters.
+        /// Deprecated: use `overrideRules`. The clusters that `overriders` applies to.
         pub target_cluster: Option<ClusterAffinity>,
-        /// Deprecated: the one rule's overriders.
+        /// Deprecated: use `overrideRules`. The overriders for the clusters in `targetCluster`.
         pub overriders: Overriders,
     }
 
-    /// Overriders for some clusters.
+    /// A set of overriders and the clusters that they apply to.
     pub struct RuleWithCluster {
-        /// Which ones; none given: all.
+        /// The clusters that the rule applies to. If unset, it applies to all.
         pub target_cluster: Option<ClusterAffinity>,
-        /// How.
+        /// The changes to make, applied in this order: image, command, args, labels, annotations, field, plaintext.
         pub overriders: Overriders,
     }
 
-    /// Ways to override, applied in the order image, command, args, labels, annotations, fields, plaintext.
+    /// The changes to make, applied in this order: image, command, args, labels, annotations, field, plaintext.
     pub struct Overriders {
-        /// JSON patch operations.
+        /// JSON Patch operations on arbitrary fields.
         pub plaintext: Vec<PlaintextOverrider>,
-        /// Parts of image names.
+        /// Changes to the registry, repository or tag of container images.
         pub image_overrider: Vec<ImageOverrider>,
-        /// Commands of containers.
+        /// Changes to the `command` of containers.
         pub command_overrider: Vec<CommandArgsOverrider>,
-        /// Arguments of containers.
+        /// Changes to the `args` of containers.
         pub args_overrider: Vec<CommandArgsOverrider>,
-        /// Labels.
+        /// Changes to the resource's labels.
         pub labels_overrider: Vec<LabelAnnotationOverrider>,
-        /// Annotations.
+        /// Changes to the resource's annotations.
         pub annotations_overrider: Vec<LabelAnnotationOverrider>,
-        /// Text fields that hold JSON or YAML.
+        /// Changes inside string fields that hold a JSON or YAML document, such as the data of a ConfigMap.
         pub field_overrider: Vec<FieldOverrider>,
     }
 
-    /// One JSON patch operation.
+    /// A JSON Patch operation.
     pub struct PlaintextOverrider {
-        /// A JSON pointer.
+        /// The JSON pointer to the field, such as `/spec/replicas`.
         pub path: String,
-        /// What is done there.
+        /// The operation: `add`, `remove` or `replace`.
         pub operator: Option<OverriderOperator>,
-        /// With what.
+        /// The value for `add` and `replace`.
         pub value: Option<Value>,
     }
 
-    /// Changes a part of image names.
+    /// A change to one component of container images.
     pub struct ImageOverrider {
-        /// Which image; none given: those of the containers of the kinds that have some.
+        /// Selects one image field. If unset, the container images of the built-in workload kinds are changed.
         pub predicate: Option<ImagePredicate>,
-        /// Which part.
+        /// The component of the image to change: `Registry`, `Repository` or `Tag`.
         pub component: Option<ImageComponent>,
-        /// What is done to it.
+        /// The operation: `add`, `remove` or `replace`.
         pub operator: Option<OverriderOperator>,
-        /// With what.
+        /// The value for `add` and `replace`.
         pub value: String,
     }
 
-    /// Names an image.
+    /// Selects an image field.
     pub struct ImagePredicate {
-        /// A JSON pointer.
+        /// The JSON pointer to the image field, such as `/spec/template/spec/containers/0/image`.
         pub path: String,
     }
 
-    /// Changes the command or the arguments of a container.
+    /// A change to the `command` or `args` of a container.
     pub struct CommandArgsOverrider {
-        /// Which container.
+        /// The name of the container.
         pub container_name: String,
-        /// What is done.
+        /// The operation: `add` or `remove`.
         pub operator: Option<OverriderOperator>,
-        /// The words added or removed.
+        /// The items to add or remove.
         pub value: Vec<String>,
     }
 
-    /// Changes labels or annotations.
+    /// A change to labels or annotations.
     pub struct LabelAnnotationOverrider {
-        /// What is done.
+        /// The operation: `add`, `remove` or `replace`.
         pub operator: Option<OverriderOperator>,
-        /// With which keys and values.
+        /// The keys and values to add, remove or replace.
         pub value: BTreeMap<String, String>,
     }
 
-    /// Changes a document inside a text field: `json` or `yaml`, not both.
+    /// A change to a document inside a string field. Set either `json` or `yaml`.
     pub struct FieldOverrider {
-        /// A JSON pointer to the text field.
+        /// The JSON pointer to the string field that holds the document.
         pub field_path: String,
-        /// Operations on JSON.
+        /// The operations to apply if the document is JSON. Cannot be set together with `yaml`.
         pub json: Vec<DocumentPatchOperation>,
-        /// Operations on YAML.
+        /// The operations to apply if the document is YAML. Cannot be set together with `json`.
         pub yaml: Vec<DocumentPatchOperation>,
     }
 
-    /// One operation inside a document.
+    /// An operation on an embedded JSON or YAML document.
     pub struct DocumentPatchOperation {
-        /// A JSON pointer within the document.
+        /// The JSON pointer to a value inside the document.
         pub sub_path: String,
-        /// What is done there.
+        /// The operation: `add`, `remove` or `replace`.
         pub operator: Option<OverriderOperator>,
-        /// With what.
+        /// The value. It is required for `add` and `replace`, and forbidden for `remove`.
         pub value: Option<Value>,
     }
 }

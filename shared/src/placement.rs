@@ -1,4 +1,4 @@
-//! The placement rules of a policy: which members, how many groups of them, and how replicas are divided.
+//! The placement rules of a propagation policy: cluster selection, spread constraints and replica division.
 
 use k8s_openapi::{
     api::core::v1::{NodeSelectorRequirement, Toleration, TopologySpreadConstraint},
@@ -13,153 +13,153 @@ use crate::{
 };
 
 words! {
-    /// What the groups of a spread constraint are.
+    /// The cluster field by which a spread constraint groups clusters.
     pub enum SpreadField {
-        /// Every cluster is a group.
+        /// Each cluster is its own group.
         Cluster = "cluster",
-        /// Clusters of one region.
+        /// Clusters are grouped by region.
         Region = "region",
-        /// Clusters of one zone.
+        /// Clusters are grouped by zone.
         Zone = "zone",
-        /// Clusters of one provider.
+        /// Clusters are grouped by provider.
         Provider = "provider",
     }
 
-    /// How replicas go to clusters.
+    /// How replicas are assigned to the selected clusters.
     pub enum ReplicaSchedulingType {
-        /// Every cluster gets all of them.
+        /// Every cluster runs the full number of replicas.
         Duplicated = "Duplicated",
-        /// They are shared out.
+        /// The replicas are divided among the clusters.
         Divided = "Divided",
     }
 
-    /// How replicas are shared out.
+    /// How replicas are divided.
     pub enum ReplicaDivisionPreference {
-        /// Into as few clusters as hold them.
+        /// The replicas are packed into as few clusters as possible.
         Aggregated = "Aggregated",
-        /// By weight.
+        /// The replicas are divided by weight.
         Weighted = "Weighted",
     }
 
-    /// What dynamic weights are made of.
+    /// The source of dynamic weights.
     pub enum DynamicWeightFactor {
-        /// How many replicas a cluster has room for.
+        /// The number of replicas that a cluster has capacity for.
         AvailableReplicas = "AvailableReplicas",
     }
 
-    /// Whether replicas move when the actual skew gets out of bounds.
+    /// Whether running replicas are moved when the actual skew exceeds `maxSkew`.
     pub enum Rebalance {
-        /// Never.
+        /// Replicas are never moved to reduce the skew.
         Never = "Never",
-        /// When a spread constraint has been violated for a while. The default.
+        /// Replicas are moved after a topology spread constraint has been violated for some time. This is the default.
         OnViolation = "OnViolation",
     }
 }
 
 wire! {
-    /// Where a template goes.
+    /// The rules that select clusters for a resource template and divide its replicas.
     pub struct Placement {
-        /// Which members; none given: all. Not together with `cluster_affinities`.
+        /// The candidate clusters. If unset, all clusters are candidates. Cannot be set together with `clusterAffinities`.
         pub cluster_affinity: Option<ClusterAffinity>,
-        /// Choices in order of preference.
+        /// Named groups of candidate clusters in order of preference. The scheduler uses the first group that fits.
         pub cluster_affinities: Vec<ClusterAffinityTerm>,
-        /// Cluster taints that the template puts up with.
+        /// The cluster taints that the resources tolerate.
         pub cluster_tolerations: Vec<Toleration>,
-        /// How many groups of clusters.
+        /// The minimum and maximum number of clusters, regions, zones or providers to spread over.
         pub spread_constraints: Vec<SpreadConstraint>,
-        /// How replicas are shared; none given: duplicated.
+        /// How replicas are assigned. If neither this nor a topology spread is set, every cluster runs all replicas.
         pub replica_scheduling: Option<ReplicaSchedulingStrategy>,
-        /// Near to or away from other workloads.
+        /// Schedules the workload to the same clusters as, or different clusters than, other workloads.
         pub workload_affinity: Option<WorkloadAffinity>,
-        /// Kubernetes' spread constraints, over the nodes of the whole fleet.
+        /// Pod topology spread constraints, as in a pod spec, but evaluated over the nodes of all clusters.
         pub topology_spread_constraints: Vec<TopologySpreadConstraint>,
-        /// Those of the pod template count too.
+        /// If true, the pod template's own `topologySpreadConstraints` are also evaluated over all clusters.
         pub inherit_topology_spread_constraints: bool,
-        /// Whether running replicas are moved to restore the spread.
+        /// Whether running replicas are moved to restore the topology spread: `OnViolation` (default) or `Never`.
         pub rebalance: Option<Rebalance>,
     }
 
-    /// Which members: all parts that are given must fit, and none of `exclude`.
+    /// Selects the clusters that match every field that is set and are not listed in `exclude`.
     pub struct ClusterAffinity {
-        /// By label.
+        /// Selects clusters by their labels.
         pub label_selector: Option<LabelSelector>,
-        /// By provider, region or zone.
+        /// Selects clusters by `provider`, `region` or `zone`.
         pub field_selector: Option<FieldSelector>,
-        /// By name; empty: any.
+        /// Selects clusters by name. If empty, any name matches.
         pub cluster_names: Vec<String>,
-        /// Never these.
+        /// The names of clusters that are never selected.
         pub exclude: Vec<String>,
     }
 
-    /// A selector over `provider`, `region` and `zone`, operators `In` and `NotIn`.
+    /// Selects clusters by `provider`, `region` or `zone`.
     pub struct FieldSelector {
-        /// All must hold.
+        /// Requirements that must all be met. The keys are `provider`, `region` and `zone`, the operators `In` and `NotIn`.
         pub match_expressions: Vec<NodeSelectorRequirement>,
     }
 
-    /// Groups of clusters that a template is spread over.
+    /// Limits the number of cluster groups that a resource template is spread over.
     pub struct SpreadConstraint {
-        /// What a group is; `cluster` when neither this nor a label is given.
+        /// The field to group clusters by: `cluster` (default without `spreadByLabel`), `region`, `zone` or `provider`.
         pub spread_by_field: Option<SpreadField>,
-        /// Groups are the values of this cluster label.
+        /// The key of a cluster label to group clusters by. Cannot be set together with `spreadByField`.
         pub spread_by_label: String,
-        /// At most so many groups; not given (or 0): no limit.
+        /// The maximum number of groups to select. If unset or 0, there is no limit.
         pub max_groups: Option<i64>,
-        /// At least so many groups; 1 when not given.
+        /// The minimum number of groups to select. Defaults to 1.
         pub min_groups: Option<i64>,
     }
 
-    /// How replicas are shared.
+    /// How replicas are assigned to the selected clusters.
     pub struct ReplicaSchedulingStrategy {
-        /// `Divided` when the block is there without it.
+        /// `Divided` (default) splits the replicas among the clusters. `Duplicated` runs all replicas in every cluster.
         pub replica_scheduling_type: Option<ReplicaSchedulingType>,
-        /// For `Divided`; `Weighted` when not given.
+        /// How `Divided` splits replicas: `Weighted` (default) by weight, or `Aggregated` into as few clusters as possible.
         pub replica_division_preference: Option<ReplicaDivisionPreference>,
-        /// For `Weighted`.
+        /// The cluster weights for `Weighted`.
         pub weight_preference: Option<ClusterPreferences>,
     }
 
-    /// Weights.
+    /// The cluster weights for dividing replicas.
     pub struct ClusterPreferences {
-        /// By rule.
+        /// Fixed weights for groups of clusters. Ignored if `dynamicWeight` is set.
         pub static_weight_list: Vec<StaticClusterWeight>,
-        /// By what is free; wins over the list.
+        /// With `AvailableReplicas`, each cluster is weighted by the number of replicas that it has capacity for.
         pub dynamic_weight: Option<DynamicWeightFactor>,
     }
 
-    /// The weight of the clusters that a rule selects.
+    /// A fixed weight for a group of clusters.
     pub struct StaticClusterWeight {
-        /// Which ones.
+        /// The clusters that get this weight.
         pub target_cluster: ClusterAffinity,
-        /// At least 1.
+        /// The relative weight of each selected cluster. It must be at least 1.
         pub weight: i64,
     }
 
-    /// Near to or away from other workloads.
+    /// Affinity and anti-affinity to other workloads.
     pub struct WorkloadAffinity {
-        /// Near to those with the same value of a label.
+        /// Schedules the workload to the same clusters as workloads that have the same value for a label.
         pub affinity: Option<WorkloadAffinityTerm>,
-        /// Away from them.
+        /// Schedules the workload to different clusters than workloads that have the same value for a label.
         pub anti_affinity: Option<WorkloadAffinityTerm>,
     }
 
-    /// Groups workloads by a label of the template.
+    /// Groups workloads by a label of their resource templates.
     pub struct WorkloadAffinityTerm {
-        /// The label's key.
+        /// The label key. Resource templates with the same value for it form a group.
         pub group_by_label_key: String,
     }
 }
 
-/// One choice of clusters, by name.
+/// A named group of candidate clusters.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ClusterAffinityTerm {
-    /// 1 to 32 characters, unique in the policy.
+    /// The name of the group: 1 to 32 characters, unique in the policy.
     pub affinity_name: String,
-    /// Which clusters.
+    /// The clusters in the group.
     #[serde(flatten)]
     pub affinity: ClusterAffinity,
-    /// Where to go with what does not fit, in order.
+    /// Further groups, in order, for the replicas that do not fit in this one.
     #[serde(
         skip_serializing_if = "Absent::absent",
         deserialize_with = "crate::wire::null_as_default"
@@ -167,39 +167,39 @@ pub struct ClusterAffinityTerm {
     pub overflow_affinities: Vec<OverflowAffinityTerm>,
 }
 
-/// One further choice, for what does not fit in the first.
+/// A named group of clusters for the replicas that do not fit in the primary group.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct OverflowAffinityTerm {
-    /// 1 to 32 characters, unique in the term.
+    /// The name of the group: 1 to 32 characters, unique in the term.
     pub affinity_name: String,
-    /// Which clusters.
+    /// The clusters in the group.
     #[serde(flatten)]
     pub affinity: ClusterAffinity,
 }
 
-/// The schema of the clusters of a choice that has a name.
+/// Returns the schema of a cluster affinity with an `affinityName`.
 fn named(description: &str) -> Value {
     let mut shape = described(ClusterAffinity::shape(), description);
     shape["properties"]["affinityName"] = described(
         String::shape(),
-        "1 to 32 characters, by which the choice is told apart.",
+        "The unique name of this group of clusters, 1 to 32 characters.",
     );
     shape
 }
 
 impl Shape for OverflowAffinityTerm {
     fn shape() -> Value {
-        named("One further choice, for what does not fit in the first.")
+        named("A group of clusters for replicas that do not fit in the primary group.")
     }
 }
 
 impl Shape for ClusterAffinityTerm {
     fn shape() -> Value {
-        let mut shape = named("One choice of clusters, by name.");
+        let mut shape = named("A named group of candidate clusters.");
         shape["properties"]["overflowAffinities"] = described(
             Vec::<OverflowAffinityTerm>::shape(),
-            "Where to go with what does not fit, in order.",
+            "Further groups, in order, for the replicas that do not fit in this one.",
         );
         shape
     }

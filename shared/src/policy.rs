@@ -1,4 +1,4 @@
-//! `policy.karmada.io/v1alpha1` propagation policies: which templates go where.
+//! Propagation policies and ClusterTaintPolicy (`policy.karmada.io/v1alpha1`).
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
@@ -8,217 +8,217 @@ use crate::{
 };
 
 object! {
-    /// Claims templates of its own namespace.
+    /// PropagationPolicy propagates resources of its own namespace to member clusters.
     PropagationPolicy, "propagationpolicies" in "policy.karmada.io" / "v1alpha1", NamespaceResourceScope,
     PropagationSpec
 }
 
 object! {
-    /// Claims templates of any namespace, and cluster-scoped ones.
+    /// ClusterPropagationPolicy propagates cluster-scoped resources, and resources of any namespace, to member clusters.
     ClusterPropagationPolicy, "clusterpropagationpolicies" in "policy.karmada.io" / "v1alpha1",
     ClusterResourceScope, PropagationSpec
 }
 
 object! {
-    /// Taints clusters by their conditions.
+    /// ClusterTaintPolicy adds and removes cluster taints based on the clusters' conditions.
     ClusterTaintPolicy, "clustertaintpolicies" in "policy.karmada.io" / "v1alpha1", ClusterResourceScope,
     ClusterTaintPolicySpec
 }
 
 words! {
-    /// What is done about an object in a member that something else created.
+    /// How to handle an object that already exists in a member cluster and is not managed by Evenkeel.
     pub enum ConflictResolution {
-        /// Leave it and say so. The default.
+        /// The object is left unchanged and an error is reported. This is the default.
         Abort = "Abort",
-        /// Take it over.
+        /// The object is adopted and overwritten.
         Overwrite = "Overwrite",
     }
 
-    /// Whether a policy takes templates from policies of lower priority.
+    /// Whether a policy takes over resource templates that a lower-priority policy has claimed.
     pub enum PreemptionBehavior {
-        /// It does.
+        /// The policy preempts lower-priority policies.
         Always = "Always",
-        /// It does not. The default.
+        /// The policy never preempts. This is the default.
         Never = "Never",
     }
 
-    /// When a change of the policy takes effect.
+    /// When a change of a policy takes effect.
     pub enum ActivationPreference {
-        /// With the next change of the template.
+        /// The change takes effect when the resource template next changes.
         Lazy = "Lazy",
     }
 
-    /// When the old copy of a moved workload goes.
+    /// When an evicted workload is deleted from the cluster that it leaves.
     pub enum PurgeMode {
-        /// At once.
+        /// The workload is deleted immediately.
         Directly = "Directly",
-        /// When the new one is healthy. The default.
+        /// The workload is deleted once its replacement is healthy or the grace period ends. This is the default.
         Gracefully = "Gracefully",
-        /// Not by itself.
+        /// The workload is not deleted automatically.
         Never = "Never",
     }
 
-    /// Where a scheduling priority comes from.
+    /// The source of a scheduling priority.
     pub enum SchedulePrioritySource {
-        /// A PriorityClass of the control plane.
+        /// A PriorityClass in the control plane.
         KubePriorityClass = "KubePriorityClass",
     }
 
-    /// How the status of a condition is compared.
+    /// How the status of a condition is matched.
     pub enum MatchConditionOperator {
-        /// It is one of the values.
+        /// The status is one of the values.
         In = "In",
-        /// It is none of the values.
+        /// The status is none of the values.
         NotIn = "NotIn",
     }
 }
 
 wire! {
-    /// What goes where.
+    /// The resources to propagate, and the rules for placing them.
     pub struct PropagationSpec {
-        /// At least one.
+        /// The resource templates to propagate. At least one selector is required.
         pub resource_selectors: Vec<ResourceSelector>,
-        /// Without effect; kept because the reference keeps it.
+        /// Deprecated and without effect in Karmada. Evenkeel rejects `true`; use `propagateDeps` instead.
         pub association: bool,
-        /// What the templates refer to goes along.
+        /// Whether objects that the resources reference, such as ConfigMaps and Secrets, are propagated with them.
         pub propagate_deps: bool,
-        /// Where to.
+        /// The rules that select the target clusters and divide the replicas among them.
         pub placement: Placement,
-        /// Which policy wins; higher does.
+        /// The priority among policies that match the same resource template. The highest value wins. Defaults to 0.
         pub priority: Option<i32>,
-        /// Whether it takes templates from others.
+        /// Whether the policy takes over resource templates from lower-priority policies: `Always` or `Never` (default).
         pub preemption: Option<PreemptionBehavior>,
-        /// Override policies that must be there first.
+        /// The names of override policies that must exist before the resources are propagated.
         pub dependent_overrides: Vec<String>,
-        /// Who decides; never changes.
+        /// The scheduler for the resources. Evenkeel only schedules for `default-scheduler`, the default. Immutable.
         pub scheduler_name: String,
-        /// What happens when a member or the application fails.
+        /// How workloads fail over when a cluster or the application fails.
         pub failover: Option<FailoverBehavior>,
-        /// What is done about objects that are already there.
+        /// How to handle an object that already exists in a member cluster: `Abort` (default) or `Overwrite`.
         pub conflict_resolution: Option<ConflictResolution>,
-        /// When a change of the policy takes effect.
+        /// With `Lazy`, a change of the policy takes effect only when the resource template next changes.
         pub activation_preference: Option<ActivationPreference>,
-        /// What is held.
+        /// Suspends dispatching changes to some or all member clusters.
         pub suspension: Option<Suspension>,
-        /// Deleting a template leaves the resources in the members.
+        /// Whether the objects stay in the member clusters when their resource template is deleted.
         pub preserve_resources_on_deletion: Option<bool>,
-        /// Which bindings are decided first.
+        /// The PriorityClass that determines which workloads are scheduled first.
         pub schedule_priority: Option<SchedulePriority>,
     }
 
-    /// Selects templates; a name wins over labels.
+    /// Selects resource templates of one kind, by name or by labels.
     pub struct ResourceSelector {
-        /// Required.
+        /// The API group and version of the resources, such as `apps/v1`. Required.
         pub api_version: String,
-        /// Required.
+        /// The kind of the resources, such as `Deployment`. Required.
         pub kind: String,
-        /// Empty in a namespaced policy: its own.
+        /// The namespace of the resources. In a namespaced policy, it defaults to and must equal the policy's namespace.
         pub namespace: String,
-        /// Empty: all.
+        /// The name of the resource. If empty, resources of any name are selected.
         pub name: String,
-        /// By label.
+        /// Selects resources by their labels. Ignored if `name` is set.
         pub label_selector: Option<LabelSelector>,
     }
 
-    /// What is held.
+    /// Suspends dispatching changes to member clusters.
     pub struct Suspension {
-        /// Nothing goes to any member.
+        /// If true, changes are not dispatched to any member cluster.
         pub dispatching: Option<bool>,
-        /// Nothing goes to these.
+        /// The member clusters that changes are not dispatched to. Cannot be combined with `dispatching: true`.
         pub dispatching_on_clusters: Option<SuspendClusters>,
     }
 
-    /// Some clusters by name.
+    /// The clusters for which dispatching is suspended.
     pub struct SuspendClusters {
-        /// Their names.
+        /// The names of the clusters.
         pub cluster_names: Vec<String>,
     }
 
-    /// Which bindings are decided first.
+    /// The PriorityClass that determines which workloads are scheduled first.
     pub struct SchedulePriority {
-        /// Where the priority comes from.
+        /// The type of the priority class. Only `KubePriorityClass`, a PriorityClass in the control plane, is supported.
         pub priority_class_source: Option<SchedulePrioritySource>,
-        /// The class.
+        /// The name of the PriorityClass. Required.
         pub priority_class_name: String,
     }
 
-    /// What happens when something fails.
+    /// How workloads fail over.
     pub struct FailoverBehavior {
-        /// The application in a member.
+        /// Evicts the workload from a cluster in which it stays unhealthy. Requires `propagateDeps: true`.
         pub application: Option<ApplicationFailoverBehavior>,
-        /// The member.
+        /// Controls how the workload is evicted from a cluster with a `NoExecute` taint that it does not tolerate.
         pub cluster: Option<ClusterFailoverBehavior>,
     }
 
-    /// When an unhealthy application moves.
+    /// How a workload is evicted from a cluster in which it stays unhealthy.
     pub struct ApplicationFailoverBehavior {
-        /// When it counts as failed.
+        /// The conditions under which the application counts as failed.
         pub decision_conditions: DecisionConditions,
-        /// When the old copy goes.
+        /// When the evicted workload is deleted: `Directly`, `Gracefully` (default; once replaced) or `Never`.
         pub purge_mode: Option<PurgeMode>,
-        /// How long it is kept at most, in seconds; only with `Gracefully`.
+        /// How many seconds `Gracefully` waits for a healthy replacement. Defaults to 600; invalid with other modes.
         pub grace_period_seconds: Option<i32>,
-        /// State that the new copy is labelled with.
+        /// The state to take from the evicted workload's status and set as labels on its replacement.
         pub state_preservation: Option<StatePreservation>,
     }
 
-    /// When an application counts as failed.
+    /// The conditions under which an application counts as failed.
     pub struct DecisionConditions {
-        /// How long it may be unhealthy, in seconds; 300 when not given.
+        /// How many seconds the workload may be unhealthy before it is evicted. Defaults to 300.
         pub toleration_seconds: Option<i32>,
     }
 
-    /// What happens when a member fails.
+    /// How a workload is evicted from a failed cluster.
     pub struct ClusterFailoverBehavior {
-        /// When the old copy goes.
+        /// When the evicted workload is deleted: `Directly`, `Gracefully` (default; once replaced) or `Never`.
         pub purge_mode: Option<PurgeMode>,
-        /// State that the new copy is labelled with.
+        /// The state to take from the evicted workload's status and set as labels on its replacement.
         pub state_preservation: Option<StatePreservation>,
     }
 
-    /// State taken from the old copy's status.
+    /// The state to carry over from an evicted workload's status.
     pub struct StatePreservation {
-        /// One label each.
+        /// The values to preserve. Each rule produces one label.
         pub rules: Vec<StatePreservationRule>,
     }
 
-    /// One piece of state.
+    /// One value to preserve across a failover.
     pub struct StatePreservationRule {
-        /// The label that carries it.
+        /// The key of the label that holds the value on the replacement.
         pub alias_label_name: String,
-        /// Where in the status it is (`{.replicas}`).
+        /// The JSONPath of the value, relative to the workload's status, such as `{.replicas}`.
         pub json_path: String,
     }
 
-    /// Taints by condition.
+    /// The taints to manage, and the cluster conditions that add and remove them.
     pub struct ClusterTaintPolicySpec {
-        /// Which clusters; none given: all.
+        /// The clusters that the policy applies to. If unset, it applies to all.
         pub target_clusters: Option<ClusterAffinity>,
-        /// All must hold for the taints to be added; empty never does.
+        /// The taints are added when all these conditions match. An empty list never matches.
         pub add_on_conditions: Vec<MatchCondition>,
-        /// All must hold for the taints to be removed; empty never does.
+        /// The taints are removed when all these conditions match. An empty list never matches.
         pub remove_on_conditions: Vec<MatchCondition>,
-        /// The taints.
+        /// The taints to add and remove.
         pub taints: Vec<PolicyTaint>,
     }
 
-    /// Holds when a condition of the cluster is there and its status fits.
+    /// Matches if the cluster has a condition of the given type and its status satisfies the operator.
     pub struct MatchCondition {
-        /// The condition's type.
+        /// The type of the cluster condition, such as `Ready`.
         pub condition_type: String,
-        /// How its status is compared.
+        /// How the condition's status is compared with `statusValues`: `In` or `NotIn`.
         pub operator: Option<MatchConditionOperator>,
-        /// With what.
+        /// The statuses to compare with: `True`, `False` or `Unknown`.
         pub status_values: Vec<String>,
     }
 
     /// A taint that a policy adds and removes.
     pub struct PolicyTaint {
-        /// Required.
+        /// The key of the taint. Required.
         pub key: String,
-        /// `NoSchedule` or `NoExecute`.
+        /// The effect of the taint: `NoSchedule`, or `NoExecute`, which also evicts running workloads.
         pub effect: String,
-        /// May be empty.
+        /// The value of the taint. Optional.
         pub value: String,
     }
 }

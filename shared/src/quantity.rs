@@ -1,21 +1,21 @@
-//! Amounts of resources (`500m`, `1536Mi`, `1e3`), exact to a billionth of a unit.
+//! Resource quantities (`500m`, `1536Mi`, `1e3`) with a precision of a billionth of a unit.
 //!
-//! The text forms are those of Kubernetes' `resource.Quantity`: decimal suffixes `n u m k M G T P E`, binary ones
-//! `Ki Mi Gi Ti Pi Ei`, or a decimal exponent. What is finer than a billionth is rounded away from zero. What is
-//! printed is canonical: no fraction, and the largest suffix that loses nothing.
+//! The syntax is that of Kubernetes' `resource.Quantity`: a decimal suffix `n u m k M G T P E`, a binary suffix
+//! `Ki Mi Gi Ti Pi Ei`, or a decimal exponent. Finer values are rounded away from zero. Output is canonical: it has no
+//! fraction and uses the largest suffix that loses no precision.
 
 use std::{cmp::Ordering, fmt, ops, str::FromStr};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 const NANOS: i128 = 1_000_000_000;
-/// Longest text that is looked at, in bytes: far more than any amount needs.
+/// The maximum length of a quantity's text in bytes, far more than any real quantity needs.
 const LONGEST: usize = 128;
 const BINARY: [&str; 7] = ["", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
-/// From 10^-9 in steps of a thousand.
+/// The decimal suffixes, from 10^-9 in steps of 10^3.
 const DECIMAL: [&str; 10] = ["n", "u", "m", "", "k", "M", "G", "T", "P", "E"];
 
-/// Which suffixes an amount is printed with: the ones that it was read with.
+/// The suffix family that a quantity is printed with. Parsing preserves it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Format {
     /// `1500m`, `2k`
@@ -27,34 +27,34 @@ pub enum Format {
     Exponent,
 }
 
-/// An exact amount. Equality and order are those of the numbers, whatever the format.
+/// An exact quantity. Equality and ordering compare the value and ignore the format.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Quantity {
     nanos: i128,
     format: Format,
 }
 
-/// Why a text is no quantity.
+/// The error from parsing a quantity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QuantityError {
-    /// It does not have the form of a number with a suffix.
+    /// The text is not a number with an optional suffix.
     #[error(
         "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"
     )]
     Format,
-    /// The suffix is not one of those listed in the module's text.
+    /// The suffix is unknown.
     #[error("unable to parse quantity's suffix")]
     Suffix,
 }
 
 impl Quantity {
-    /// Nothing, in decimal format.
+    /// Zero, in decimal format.
     pub const ZERO: Self = Self {
         nanos: 0,
         format: Format::Decimal,
     };
 
-    /// That many whole units.
+    /// Creates a quantity from whole units.
     pub fn from_units(units: i64) -> Self {
         Self {
             nanos: i128::from(units) * NANOS,
@@ -62,7 +62,7 @@ impl Quantity {
         }
     }
 
-    /// That many thousandths.
+    /// Creates a quantity from thousandths of a unit.
     pub fn from_milli(milli: i64) -> Self {
         Self {
             nanos: i128::from(milli) * (NANOS / 1000),
@@ -70,33 +70,33 @@ impl Quantity {
         }
     }
 
-    /// The same amount, printed in another format.
+    /// Returns the same value with another output format.
     #[must_use]
     pub fn with_format(self, format: Format) -> Self {
         Self { format, ..self }
     }
 
-    /// The format that it is printed in.
+    /// Returns the output format.
     pub fn format(&self) -> Format {
         self.format
     }
 
-    /// Billionths of a unit.
+    /// Returns the value in billionths of a unit.
     pub fn nanos(&self) -> i128 {
         self.nanos
     }
 
-    /// Whether it is nothing.
+    /// Returns whether the value is zero.
     pub fn is_zero(&self) -> bool {
         self.nanos == 0
     }
 
-    /// Whole units, rounded away from zero; cut to what an `i64` holds.
+    /// Returns the value in whole units, rounded away from zero and clamped to `i64`.
     pub fn value(&self) -> i64 {
         self.rounded(NANOS)
     }
 
-    /// Thousandths, rounded away from zero; cut to what an `i64` holds.
+    /// Returns the value in thousandths, rounded away from zero and clamped to `i64`.
     pub fn milli_value(&self) -> i64 {
         self.rounded(NANOS / 1000)
     }
@@ -106,7 +106,7 @@ impl Quantity {
         i64::try_from(rounded).unwrap_or(if rounded < 0 { i64::MIN } else { i64::MAX })
     }
 
-    /// The sum, cut at the ends of the range. An empty left side takes the other's format.
+    /// Returns the saturating sum. If `self` is zero, the result has the format of `other`.
     #[must_use]
     pub fn plus(self, other: Self) -> Self {
         Self {
@@ -119,7 +119,7 @@ impl Quantity {
         }
     }
 
-    /// That many times the amount, cut at the ends of the range.
+    /// Returns the saturating product.
     #[must_use]
     pub fn times(self, count: u32) -> Self {
         Self {
@@ -128,7 +128,7 @@ impl Quantity {
         }
     }
 
-    /// The difference, cut at the ends of the range. An empty left side takes the other's format.
+    /// Returns the saturating difference. If `self` is zero, the result has the format of `other`.
     #[must_use]
     pub fn minus(self, other: Self) -> Self {
         self.plus(Self {
@@ -138,7 +138,7 @@ impl Quantity {
     }
 }
 
-/// Division that rounds away from zero. `by` is positive.
+/// Divides and rounds away from zero. `by` must be positive.
 fn div_away(nanos: i128, by: i128) -> i128 {
     let quotient = nanos / by;
     match nanos % by {
@@ -206,7 +206,7 @@ impl FromStr for Quantity {
         }
         let (format, scale) = scale_of(suffix)?;
         let magnitude = scaled(whole, fraction, scale);
-        // The reference caps what it cannot hold at the largest i64.
+        // Like Kubernetes, cap an overflowing value at the largest i64.
         let magnitude = magnitude.unwrap_or(i128::from(i64::MAX) * NANOS);
         let small = magnitude < NANOS;
         Ok(Self {
@@ -224,14 +224,14 @@ impl FromStr for Quantity {
     }
 }
 
-/// What a suffix multiplies by.
+/// The multiplier of a suffix.
 #[derive(Clone, Copy)]
 enum Scale {
     Ten(i32),
     Kibi(u32),
 }
 
-/// Whether a text has the form of a suffix, known or not: letters that suffixes have, and the digits of an exponent.
+/// Returns whether a text is syntactically a suffix, known or not: suffix letters followed by an optional exponent.
 fn is_suffix(text: &str) -> bool {
     let rest = text.trim_start_matches(|letter| "eEinumkKMGTP".contains(letter));
     let digits = rest.strip_prefix(['+', '-']).unwrap_or(rest);
@@ -256,7 +256,7 @@ fn scale_of(suffix: &str) -> Result<(Format, Scale), QuantityError> {
     Ok((Format::Exponent, Scale::Ten(exponent)))
 }
 
-/// `whole.fraction` × scale in billionths, rounded up. `None`: too large.
+/// Returns `whole.fraction` × scale in billionths, rounded up, or `None` on overflow.
 fn scaled(whole: &str, fraction: &str, scale: Scale) -> Option<i128> {
     let whole = whole.trim_start_matches('0');
     let fraction = fraction.trim_end_matches('0');
@@ -280,10 +280,10 @@ fn scaled(whole: &str, fraction: &str, scale: Scale) -> Option<i128> {
     divided(digits, factor, drop)
 }
 
-/// `digits × factor / 10^drop`, rounded up, digit by digit so that long fractions need no larger integer.
+/// Returns `digits × factor / 10^drop`, rounded up. Long inputs are cut to 30 digits so that they fit in an `i128`.
 fn divided(digits: &str, factor: i128, drop: usize) -> Option<i128> {
     if digits.len() > 30 {
-        // Beyond 30 digits the rest only matters for the rounding: something is there.
+        // Digits after the 30th only affect the rounding, so it is enough to know whether any is non-zero.
         let (head, tail) = digits.split_at(30);
         let more = i128::from(tail.bytes().any(|b| b != b'0'));
         if tail.len() > drop {
@@ -313,7 +313,7 @@ fn divide_up(value: i128, drop: usize) -> i128 {
 impl fmt::Display for Quantity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kibi = 1024 * NANOS.unsigned_abs();
-        // Binary suffixes have no fractions: what is no whole number is printed in decimal, and loses nothing.
+        // Binary suffixes cannot express fractions, so a non-integer is printed in decimal without loss.
         if self.format == Format::Binary
             && self.nanos.unsigned_abs() >= kibi
             && self.nanos % NANOS == 0

@@ -1,63 +1,63 @@
-//! `apps.karmada.io/v1alpha1` WorkloadRebalancer: somebody asks for workloads to be placed from scratch, once.
+//! WorkloadRebalancer (`apps.karmada.io/v1alpha1`): a one-time request to reschedule workloads from scratch.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use crate::wire::{object, wire, words};
 
 object! {
-    /// A request to place workloads as if they were new.
+    /// WorkloadRebalancer reschedules the listed workloads once, ignoring their current placement.
     WorkloadRebalancer, "workloadrebalancers" in "apps.karmada.io" / "v1alpha1", ClusterResourceScope,
     RebalancerSpec, RebalancerStatus
 }
 
 words! {
-    /// What became of one of them.
+    /// The result of the request for one workload.
     pub enum RebalanceResult {
-        /// It was asked for.
+        /// Rescheduling was triggered.
         Successful = "Successful",
-        /// It cannot be.
+        /// Rescheduling could not be triggered.
         Failed = "Failed",
     }
 }
 
 wire! {
-    /// What is asked for.
+    /// The workloads to reschedule.
     pub struct RebalancerSpec {
-        /// Required.
+        /// The resource templates to reschedule. Required.
         pub workloads: Vec<RebalancedWorkload>,
-        /// The request is deleted so many seconds after its end; without it, it stays.
+        /// How many seconds after `status.finishTime` this object is deleted. If unset, it is not deleted automatically.
         pub ttl_seconds_after_finished: Option<i32>,
     }
 
-    /// A template.
+    /// A reference to a resource template.
     pub struct RebalancedWorkload {
-        /// `group/version`.
+        /// The API group and version of the workload, such as `apps/v1`.
         pub api_version: String,
-        /// Its kind.
+        /// The kind of the workload.
         pub kind: String,
-        /// Its name.
+        /// The name of the workload.
         pub name: String,
-        /// Empty for one of no namespace.
+        /// The namespace of the workload. Empty if it is cluster-scoped.
         pub namespace: String,
     }
 
-    /// What became of it.
+    /// The progress of the request.
     pub struct RebalancerStatus {
-        /// One for each workload.
+        /// The result for each workload.
         pub observed_workloads: Vec<ObservedWorkload>,
-        /// The generation of the spec that this is of.
+        /// The generation of the spec that this status describes.
         pub observed_generation: Option<i64>,
-        /// When all of it was asked for.
+        /// The time when all workloads had been processed.
         pub finish_time: Option<Time>,
     }
 
-    /// What became of one workload.
+    /// The result for one workload.
     pub struct ObservedWorkload {
-        /// Which one.
+        /// A reference to the workload.
         pub workload: RebalancedWorkload,
-        /// How it went.
+        /// `Successful` if rescheduling was triggered, or `Failed` if it could not be.
         pub result: Option<RebalanceResult>,
-        /// Why not, when not.
+        /// The reason for a `Failed` result.
         pub reason: String,
     }
 }

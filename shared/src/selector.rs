@@ -1,5 +1,5 @@
-//! Label and field selectors in their text form, as queries carry them: parsing, with the reference parser's texts for
-//! what is wrong, and matching.
+//! Parses and matches label and field selectors in their query string syntax. Parse errors have the same messages as
+//! kube-apiserver's.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,42 +7,42 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1 as meta;
 
 use crate::{field::FieldError, validate::names};
 
-/// A selector that does not parse. The text is the reference server's.
+/// The error from parsing a selector, with kube-apiserver's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct SelectorError(
-    /// What is wrong.
+    /// The error message.
     pub String,
 );
 
-/// What is asked of one label.
+/// The operator and operands of a label requirement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Operator {
-    /// The label is there.
+    /// The label exists.
     Exists,
-    /// It is not.
+    /// The label does not exist.
     DoesNotExist,
-    /// It has one of these values.
+    /// The label has one of these values.
     In(BTreeSet<String>),
-    /// Holds also where the label is absent.
+    /// The label is absent or has none of these values.
     NotIn(BTreeSet<String>),
-    /// Labels that are no whole number do not match.
+    /// The label is an integer greater than this one.
     GreaterThan(i64),
-    /// Likewise.
+    /// The label is an integer less than this one.
     LessThan(i64),
 }
 
-/// One condition on one label.
+/// A requirement on one label.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Requirement {
-    /// Of the label.
+    /// The label key.
     pub key: String,
-    /// What is asked of its value.
+    /// The test that the label's value must pass.
     pub operator: Operator,
 }
 
 impl Requirement {
-    /// Whether a label with this value, or its absence, is what is asked for.
+    /// Returns whether a label value, or `None` for an absent label, meets the requirement.
     pub fn matches(&self, value: Option<&str>) -> bool {
         let number = || value.and_then(|value| value.parse::<i64>().ok());
         match &self.operator {
@@ -56,10 +56,10 @@ impl Requirement {
     }
 }
 
-/// Conditions on labels that must all hold. The empty selector matches everything.
+/// Label requirements that must all be met. The empty selector matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LabelSelector {
-    /// In the order of the text.
+    /// The requirements, in the order in which they were written.
     pub requirements: Vec<Requirement>,
 }
 
@@ -74,7 +74,7 @@ impl LabelSelector {
         .map_err(SelectorError)
     }
 
-    /// The selector that an object holds. An empty one matches everything.
+    /// Converts a `metav1.LabelSelector`. An empty one matches everything.
     pub fn of(selector: &meta::LabelSelector) -> Result<Self, SelectorError> {
         let labels = selector.match_labels.iter().flatten();
         let mut requirements = labels
@@ -103,17 +103,17 @@ impl LabelSelector {
         Ok(Self { requirements })
     }
 
-    /// Whether these labels fulfil every condition.
+    /// Returns whether the labels meet every requirement.
     pub fn matches_labels(&self, labels: &BTreeMap<String, String>) -> bool {
         self.matches(|key| labels.get(key).map(String::as_str))
     }
 
-    /// Whether it matches everything.
+    /// Returns whether the selector has no requirements and so matches everything.
     pub fn is_empty(&self) -> bool {
         self.requirements.is_empty()
     }
 
-    /// Whether labels, looked up by key, fulfil every condition.
+    /// Returns whether the labels that `label` looks up by key meet every requirement.
     pub fn matches<'a>(&self, label: impl Fn(&str) -> Option<&'a str>) -> bool {
         self.requirements
             .iter()
@@ -359,21 +359,21 @@ fn checked(key: &str, values: BTreeSet<String>) -> Result<BTreeSet<String>, Stri
     Ok(values)
 }
 
-/// One condition on one field.
+/// A requirement on one field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FieldTerm {
-    /// Dotted, as it was written (`metadata.name`).
+    /// The dotted field path, such as `metadata.name`.
     pub path: String,
-    /// Without escapes.
+    /// The unescaped value.
     pub value: String,
-    /// `false`: `!=`.
+    /// True for `=` and `==`, false for `!=`.
     pub equal: bool,
 }
 
-/// Conditions on fields that must all hold. The empty selector matches everything.
+/// Field requirements that must all be met. The empty selector matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FieldSelector {
-    /// In the order of the text.
+    /// The requirements, in the order in which they were written.
     pub terms: Vec<FieldTerm>,
 }
 
@@ -399,19 +399,19 @@ impl FieldSelector {
         Ok(Self { terms })
     }
 
-    /// Whether it matches everything.
+    /// Returns whether the selector has no requirements and so matches everything.
     pub fn is_empty(&self) -> bool {
         self.terms.is_empty()
     }
 
-    /// Whether fields, looked up by path, fulfil every condition. An absent field is the empty text.
+    /// Returns whether the fields that `field` looks up by path meet every requirement. An absent field is the empty string.
     pub fn matches<'a>(&self, field: impl Fn(&str) -> &'a str) -> bool {
         self.terms
             .iter()
             .all(|term| (field(&term.path) == term.value) == term.equal)
     }
 
-    /// The value that a field must have to match, when there is one.
+    /// Returns the exact value that the selector requires of a field, if any.
     pub fn required(&self, path: &str) -> Option<&str> {
         self.terms
             .iter()
@@ -465,7 +465,7 @@ fn unescape(value: &str) -> Result<String, SelectorError> {
                 }
             },
             ',' | '=' => {
-                // As the reference server prints it: the number of the character.
+                // kube-apiserver prints the character's code point here.
                 return Err(SelectorError(format!(
                     "invalid field selector: unescaped character in value: {}",
                     u32::from(letter)
@@ -644,7 +644,7 @@ mod tests {
     }
 
     proptest! {
-        /// Any text parses or is refused with a text.
+        /// Every input either parses or is rejected with a message.
         #[test]
         fn never_panics(text in "[a-c=!<>(), in\\\\.\\PC]{0,40}") {
             if let Err(SelectorError(why)) = LabelSelector::parse(&text) {

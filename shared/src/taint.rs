@@ -8,7 +8,7 @@ use k8s_openapi::{
 
 use crate::{condition::whole_second, well_known};
 
-/// Adds a taint without value, unless one of that key and effect is there. Returns whether anything changed.
+/// Adds a taint without a value, unless one with that key and effect exists. Returns whether anything changed.
 pub fn add(taints: &mut Vec<Taint>, key: &str, effect: &str, now: Timestamp) -> bool {
     if has(taints, key, effect) {
         return false;
@@ -29,14 +29,14 @@ pub fn remove(taints: &mut Vec<Taint>, key: &str, effect: &str) -> bool {
     taints.len() != before
 }
 
-/// Whether there is a taint of that key and effect.
+/// Returns whether a taint with that key and effect exists.
 pub fn has(taints: &[Taint], key: &str, effect: &str) -> bool {
     taints
         .iter()
         .any(|taint| taint.key == key && taint.effect == effect)
 }
 
-/// Whether this toleration covers this taint. An operator other than `Exists`, `Equal` or none covers nothing.
+/// Returns whether a toleration matches a taint. An operator other than `Exists`, `Equal` or empty matches nothing.
 pub fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
     let given = |part: &Option<String>| part.as_deref().is_some_and(|part| !part.is_empty());
     let text = |part: &'_ Option<String>| part.clone().unwrap_or_default();
@@ -53,7 +53,7 @@ pub fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
     }
 }
 
-/// The first taint that keeps new work away: `NoSchedule` or `NoExecute`, and covered by no toleration.
+/// Returns the first `NoSchedule` or `NoExecute` taint that no toleration matches.
 pub fn first_untolerated<'a>(taints: &'a [Taint], tolerations: &[Toleration]) -> Option<&'a Taint> {
     taints.iter().find(|taint| {
         matches!(
@@ -65,21 +65,21 @@ pub fn first_untolerated<'a>(taints: &'a [Taint], tolerations: &[Toleration]) ->
     })
 }
 
-/// When work leaves a cluster because of its taints.
+/// When a workload must be evicted from a cluster because of its taints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Eviction {
-    /// A taint is not tolerated, or no longer.
+    /// A taint is not tolerated, or its toleration has expired.
     Now,
-    /// When that much time has passed, in seconds.
+    /// A toleration expires in this many seconds.
     After(i64),
-    /// All taints are tolerated for good, or there are none.
+    /// There are no `NoExecute` taints, or all are tolerated forever.
     Never,
 }
 
-/// What the `NoExecute` taints of a cluster mean for work with these tolerations.
+/// Returns when a cluster's `NoExecute` taints evict a workload with these tolerations.
 ///
-/// Each taint uses the first toleration that covers it. Every toleration so used limits every taint that it covers and
-/// that has a `timeAdded`, and the earliest limit counts.
+/// Each taint uses the first toleration that matches it. Each used toleration sets a deadline for every taint that it
+/// matches and that has a `timeAdded`. The earliest deadline applies.
 pub fn eviction(taints: &[Taint], tolerations: &[Toleration], now: Timestamp) -> Eviction {
     let taints = taints
         .iter()

@@ -1,7 +1,7 @@
-//! `topology.evenkeel.io/v1alpha1` ClusterTopology: what a member's nodes are like, in as few words as placement needs.
+//! ClusterTopology (`topology.evenkeel.io/v1alpha1`): a compact summary of a member's nodes for the scheduler.
 //!
-//! A cell is a set of nodes that placement cannot tell apart: same reported labels, same taints, cordoned or not. The
-//! agent of the cluster writes the object, which has the cluster's name.
+//! A cell is a group of nodes that are equivalent for scheduling: they have the same reported labels, taints and cordon
+//! state. The cluster's agent writes the object, which has the cluster's name.
 
 use std::collections::BTreeMap;
 
@@ -13,8 +13,8 @@ use crate::{
     wire::{object, wire},
 };
 
-/// The node labels that every agent reports, the most telling first: when there are too many cells, the last ones are
-/// given up.
+/// The node labels that every agent reports, in order of importance. If there are too many cells, labels are dropped from
+/// the end.
 pub const NODE_LABELS: [&str; 5] = [
     "topology.kubernetes.io/zone",
     "topology.kubernetes.io/region",
@@ -23,51 +23,51 @@ pub const NODE_LABELS: [&str; 5] = [
     "node.kubernetes.io/instance-type",
 ];
 
-/// On a Work: its agent is to report the cells that the pods are in.
+/// The annotation on a Work that asks the agent to report which cells the workload's pods run in.
 pub const REPORT_CELLS_ANNOTATION: &str = "topology.evenkeel.io/report-cells";
 
-/// The most cells that a topology may have.
+/// The maximum number of cells in a ClusterTopology.
 pub const MOST_CELLS: usize = 128;
 
 object! {
-    /// The nodes of a member, in cells.
+    /// ClusterTopology summarizes a cluster's nodes as cells: groups of nodes with the same labels, taints and cordon state.
     ClusterTopology, "clustertopologies" in "topology.evenkeel.io" / "v1alpha1", ClusterResourceScope, ClusterTopologySpec
 }
 
 wire! {
-    /// What the agent found.
+    /// The node summary that the agent reports.
     pub struct ClusterTopologySpec {
-        /// The node labels that were looked at. A cell without one of them has nodes without it; of other labels nothing
-        /// is known.
+        /// The keys of the node labels that are reported. If a cell lacks one of these labels, so do its nodes. Nothing is
+        /// known about other labels.
         pub node_labels: Vec<String>,
-        /// By name.
+        /// The groups of nodes that are equivalent for scheduling, sorted by name.
         pub cells: Vec<Cell>,
-        /// Nodes that are in none of the cells, because there would be too many of these.
+        /// The number of nodes that are in no cell because the limit of 128 cells was reached.
         pub omitted_nodes: i32,
     }
 
-    /// Nodes that placement cannot tell apart.
+    /// A group of nodes with the same reported labels, taints and cordon state.
     pub struct Cell {
-        /// Follows from labels, taints and `unschedulable`.
+        /// The name of the cell, derived from `labels`, `taints` and `unschedulable`.
         pub name: String,
-        /// Those of the reported labels that its nodes have.
+        /// The labels of the nodes, limited to the keys in `nodeLabels`.
         pub labels: BTreeMap<String, String>,
-        /// Taints that keep pods off, without those that say how a node is doing.
+        /// The taints that prevent scheduling on the nodes, excluding taints that reflect node conditions.
         pub taints: Vec<Taint>,
-        /// Its nodes are cordoned.
+        /// Whether the nodes are cordoned.
         pub unschedulable: bool,
-        /// How many nodes.
+        /// The number of nodes in the cell.
         pub nodes: i32,
-        /// How many of them are Ready.
+        /// The number of Ready nodes in the cell.
         pub ready: i32,
-        /// What the Ready ones have for pods.
+        /// The sum of the allocatable resources of the Ready nodes.
         pub allocatable: ResourceList,
-        /// What the pods on them ask for; each counts one of `pods`.
+        /// The sum of the requests of the pods on the Ready nodes. Each pod also counts as one of `pods`.
         pub requested: ResourceList,
     }
 }
 
-/// What is wrong with a topology.
+/// Validates the spec of a ClusterTopology.
 pub fn validate(spec: &ClusterTopologySpec) -> Vec<FieldError> {
     let mut errors = Vec::new();
     if spec.cells.len() > MOST_CELLS {

@@ -1,4 +1,4 @@
-//! How objects are written and read: fields in camel case, empty ones left out, `null` and unknown fields tolerated.
+//! Macros that declare API types. Fields are camel case, empty ones are omitted, and `null` and unknown fields are tolerated.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,10 @@ use serde::{Deserialize, Deserializer};
 
 use crate::quantity::Quantity;
 
-/// Whether a field is left out when it is written. Numbers are always written; text, lists, maps and options are left
-/// out when empty, a boolean when it is false.
+/// Decides whether a field is omitted on serialization, like Go's `omitempty`. Empty strings, lists, maps and options and
+/// `false` are omitted, but numbers never are.
 pub trait Absent {
-    /// True: do not write it.
+    /// Returns whether the value is omitted.
     fn absent(&self) -> bool;
 }
 
@@ -62,7 +62,7 @@ always_written!(
     serde_json::Value
 );
 
-/// `null` reads as the field left out, as the reference server reads it.
+/// Deserializes `null` as the default value, as kube-apiserver does.
 pub(crate) fn null_as_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
@@ -71,8 +71,8 @@ where
     Ok(Option::<T>::deserialize(deserializer)?.unwrap_or_default())
 }
 
-/// Structs as they go over the wire. Every field may be left out on reading; required ones are validation's matter, so
-/// that the answer can name the field.
+/// Declares API structs with their serde and OpenAPI implementations. Every field is optional on deserialization, so that
+/// validation can report a missing field with its path. The doc comments become the schema's descriptions.
 macro_rules! wire {
     ($(
         $(#[$($meta:tt)*])*
@@ -119,8 +119,8 @@ macro_rules! wire {
 }
 pub(crate) use wire;
 
-/// A text with known values. Others are kept as they are, and refused by validation, so that reading never fails over
-/// a value that a later version knows.
+/// Declares string enums. An unknown value is preserved and left to validation to reject, so that deserialization never fails
+/// on a value from a newer version.
 macro_rules! words {
     ($(
         $(#[$meta:meta])*
@@ -132,15 +132,15 @@ macro_rules! words {
         #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum $Name {
             $( $(#[$variant_meta])* $Variant, )*
-            /// Anything else, as it was read.
+            /// An unknown value, preserved verbatim.
             Other(String),
         }
 
         impl $Name {
-            /// The known values, as they are written.
+            /// The serialized forms of the known values.
             pub const KNOWN: &[&str] = &[$($text),*];
 
-            /// As it is written.
+            /// Returns the serialized form.
             pub fn as_str(&self) -> &str {
                 match self {
                     $( Self::$Variant => $text, )*
@@ -148,7 +148,7 @@ macro_rules! words {
                 }
             }
 
-            /// Whether it is one of [`Self::KNOWN`].
+            /// Returns whether the value is one of [`Self::KNOWN`].
             pub fn is_known(&self) -> bool {
                 !matches!(self, Self::Other(_))
             }
@@ -191,7 +191,7 @@ macro_rules! words {
 }
 pub(crate) use words;
 
-/// A whole object: `apiVersion` and `kind` are written, and not looked at on reading.
+/// Declares a top-level API object. `apiVersion` and `kind` are serialized, and ignored on deserialization.
 macro_rules! object {
     (
         $(#[$($meta:tt)*])*
@@ -201,38 +201,38 @@ macro_rules! object {
         #[derive(Clone, Debug, Default, PartialEq, serde::Deserialize)]
         #[serde(rename_all = "camelCase", default)]
         pub struct $Kind {
-            /// Name, namespace, labels and what the server keeps.
+            /// The standard object metadata.
             #[serde(deserialize_with = "crate::wire::null_as_default")]
             pub metadata: k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta,
-            /// What is wanted.
+            /// The desired state.
             #[serde(deserialize_with = "crate::wire::null_as_default")]
             pub spec: $Spec,
             $(
-                /// What was observed.
+                /// The most recently observed state.
                 #[serde(deserialize_with = "crate::wire::null_as_default")]
                 pub status: Option<$Status>,
             )?
         }
 
         impl $Kind {
-            /// `group/version`.
+            /// The `apiVersion`, as `group/version`.
             pub const API_VERSION: &str = concat!($group, "/", $version);
-            /// The kind's name.
+            /// The `kind`.
             pub const KIND: &str = stringify!($Kind);
 
-            /// A new object of this name, with this spec.
+            /// Creates an object with this name and spec.
             pub fn new(name: &str, spec: $Spec) -> Self {
                 let mut object = Self { spec, ..Self::default() };
                 object.metadata.name = Some(name.to_owned());
                 object
             }
 
-            /// `metadata.name`, empty when it has none.
+            /// Returns `metadata.name`, or an empty string if it is unset.
             pub fn name(&self) -> &str {
                 self.metadata.name.as_deref().unwrap_or_default()
             }
 
-            /// `metadata.namespace`, empty when it has none.
+            /// Returns `metadata.namespace`, or an empty string if it is unset.
             pub fn namespace(&self) -> &str {
                 self.metadata.namespace.as_deref().unwrap_or_default()
             }
@@ -246,12 +246,12 @@ macro_rules! object {
                         (
                             "spec".to_owned(),
                             <$Spec as crate::openapi::Shape>::shape(),
-                            "What is wanted.".to_owned(),
+                            "The desired state of the object.".to_owned(),
                         ),
                         $((
                             "status".to_owned(),
                             <$Status as crate::openapi::Shape>::shape(),
-                            "What was observed.".to_owned(),
+                            "The most recently observed state of the object.".to_owned(),
                         ),)?
                     ],
                 );

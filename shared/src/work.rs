@@ -1,4 +1,4 @@
-//! `work.karmada.io/v1alpha1` Work: manifests for one member, in that member's namespace, applied by its agent.
+//! Work (`work.karmada.io/v1alpha1`): the manifests for one member cluster, stored in its execution namespace.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde_json::Value;
@@ -9,7 +9,7 @@ use crate::{
 };
 
 object! {
-    /// Manifests for one member, and what became of them.
+    /// Work holds the manifests to apply to one member cluster, and their status in that cluster.
     Work, "works" in "work.karmada.io" / "v1alpha1", NamespaceResourceScope, WorkSpec, WorkStatus
 }
 
@@ -30,77 +30,77 @@ impl Work {
 }
 
 words! {
-    /// How a resource in a member is doing.
+    /// The health of a resource in a member cluster.
     pub enum Health {
-        /// As wanted.
+        /// The resource has reached its desired state.
         Healthy = "Healthy",
-        /// Not as wanted.
+        /// The resource has not reached its desired state.
         Unhealthy = "Unhealthy",
-        /// Not known.
+        /// The health could not be determined.
         Unknown = "Unknown",
     }
 }
 
 wire! {
-    /// What is to be applied.
+    /// The manifests to apply, and how to apply them.
     pub struct WorkSpec {
-        /// The manifests.
+        /// The objects to apply to the member cluster.
         pub workload: WorkloadTemplate,
-        /// Hold: what is in the member stays as it is.
+        /// If true, changes are not applied, and the objects in the member cluster stay as they are.
         pub suspend_dispatching: bool,
-        /// Deleting the Work leaves the resources in the member.
+        /// Whether the objects stay in the member cluster when the Work is deleted.
         pub preserve_resources_on_deletion: bool,
     }
 
-    /// A list of objects as they are.
+    /// The objects to apply to a member cluster.
     pub struct WorkloadTemplate {
-        /// Whole objects, in the order in which they are applied.
+        /// The complete manifests, in the order in which they are applied.
         pub manifests: Vec<Value>,
     }
 
-    /// What the agent observed.
+    /// The status of the manifests in the member cluster.
     pub struct WorkStatus {
-        /// `Applied`, `Dispatching`.
+        /// The conditions of the Work, including `Applied`, `Dispatching` and `Degraded`.
         pub conditions: Vec<Condition>,
-        /// One per manifest.
+        /// The status of each manifest.
         pub manifest_statuses: Vec<ManifestStatus>,
-        /// Where the pods of the first manifest are, by name of the cell; reported where the Work asks for it.
+        /// The first manifest's pods per ClusterTopology cell, if the `topology.evenkeel.io/report-cells` annotation is set.
         pub cells: Vec<CellPods>,
     }
 
-    /// Pods of a workload in one cell of its member.
+    /// The number of a workload's pods in one cell of a member cluster.
     pub struct CellPods {
-        /// As the ClusterTopology names it.
+        /// The name of the cell in the cluster's ClusterTopology.
         pub cell: String,
-        /// How many are on its nodes; those that end are not counted.
+        /// The number of pods on the cell's nodes, excluding terminating pods.
         pub pods: i32,
     }
 
-    /// The state of one manifest in the member.
+    /// The status of one manifest in the member cluster.
     pub struct ManifestStatus {
-        /// Which one.
+        /// The manifest that this status belongs to.
         pub identifier: ResourceIdentifier,
-        /// The `status` of the object in the member.
+        /// The `status` of the object in the member cluster.
         pub status: Option<Value>,
-        /// How it is doing.
+        /// The health of the object: `Healthy`, `Unhealthy` or `Unknown`.
         pub health: Option<Health>,
     }
 
-    /// Names a manifest of a Work.
+    /// Identifies a manifest of a Work.
     pub struct ResourceIdentifier {
-        /// Its index in `spec.workload.manifests`.
+        /// The index of the manifest in `spec.workload.manifests`.
         pub ordinal: i32,
-        /// The API group, empty for core.
+        /// The API group of the object. Empty for the core group.
         pub group: String,
-        /// The version.
+        /// The API version of the object.
         pub version: String,
-        /// The kind.
+        /// The kind of the object.
         pub kind: String,
-        /// The plural.
+        /// The plural resource name, such as `deployments`.
         pub resource: String,
-        /// Empty for cluster-scoped objects.
+        /// The namespace of the object. Empty if it is cluster-scoped.
         pub namespace: String,
-        /// The name.
+        /// The name of the object.
         pub name: String,
     }
 }

@@ -1,7 +1,7 @@
-//! Where nodes may be: a cell for each zone of each pool, also of pools that have no nodes now.
+//! Derives topology cells from a hosted cluster's config: one per zone of each node pool, including pools scaled to zero.
 //!
-//! Placement counts these as eligible, empty domains. The scheduler in a cluster cannot know them, because it sees nodes
-//! and nothing else.
+//! Placement counts these cells as eligible, empty topology domains. The member's kube-scheduler cannot, because it only
+//! sees existing nodes.
 
 use std::collections::BTreeMap;
 
@@ -19,31 +19,31 @@ const INSTANCE_TYPE: &str = "node.kubernetes.io/instance-type";
 /// One zone of one pool.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Cell {
-    /// The pool or node group.
+    /// The name of the node pool or node group.
     pub pool: String,
-    /// The zone, as its nodes are labelled; empty where the pool is bound to none.
+    /// The value of the nodes' zone label. It is empty if the pool is not bound to a zone.
     pub zone: String,
-    /// Labels that each of its nodes has: those of the config, and those that the cloud gives.
+    /// The labels of every node in the cell, from both the config and the cloud.
     pub labels: BTreeMap<String, String>,
-    /// Taints that each of its nodes has, and that keep pods off.
+    /// The `NoSchedule` and `NoExecute` taints of every node in the cell.
     pub taints: Vec<Taint>,
-    /// Nodes that the whole pool may come to by itself; `None` where it does not scale itself, or nothing says how far.
+    /// The autoscaling maximum of the whole pool, in nodes. `None` if the pool does not autoscale or has no maximum.
     pub most: Option<u64>,
-    /// Nodes that the whole pool is to have now, where the config says so.
+    /// The desired node count of the whole pool, if the config has one.
     pub wanted: Option<u64>,
 }
 
-/// Where a cloud's config says what of a pool.
+/// JSON pointers to the settings of a node pool in one provider's config. A pointer is empty if there is no such setting.
 struct Words {
     labels: &'static str,
     zones: &'static str,
     taints: &'static str,
     machine: &'static str,
-    /// Whether it scales itself; empty: it does whenever there is something to scale it.
+    /// The autoscaling switch. If it is empty, the pool autoscales whenever an autoscaler runs.
     scaling: &'static str,
     most: &'static str,
     wanted: &'static str,
-    /// The label by which its nodes name it.
+    /// The key of the node label that holds the pool's name.
     pool: &'static str,
 }
 
@@ -76,15 +76,15 @@ const fn words(provider: Provider) -> Words {
             machine: "/config/machineType",
             scaling: "/autoscaling/enabled",
             most: "/autoscaling/maxNodeCount",
-            // The config keeps the size that the pool began with.
+            // GKE's config only has the pool's initial size.
             wanted: "",
             pool: "cloud.google.com/gke-nodepool",
         },
     }
 }
 
-/// The cells of a cluster, by pool and zone. `upstream` is the config as the cloud shows it; `zones` are those that an
-/// observation found for pools whose config does not name any.
+/// Returns the cells of a cluster, sorted by pool and zone. `upstream` is the config as the cloud reports it, and `zones`
+/// has the observed zones of pools whose config names none.
 pub fn cells(
     provider: Provider,
     upstream: &Value,
@@ -123,7 +123,7 @@ pub fn cells(
         let taints = pool.pointer(words.taints).and_then(Value::as_array);
         let taints = taints.into_iter().flatten().filter_map(taint);
         let taints = taints.collect::<Vec<_>>();
-        // A maximum says something only where the pool scales itself.
+        // The maximum only applies to pools that autoscale.
         let bounded =
             words.scaling.is_empty() || pool.pointer(words.scaling) == Some(&Value::Bool(true));
         let per_zone = if provider == Provider::Gke {
@@ -158,7 +158,7 @@ pub fn cells(
     cells
 }
 
-/// A zone as nodes are labelled with it: Azure numbers them in its configs.
+/// Returns the value of the zone label. AKS configs only have the zone's number, so the location is prepended.
 fn zone_label(provider: Provider, location: &str, zone: &str) -> String {
     if provider == Provider::Aks && !zone.is_empty() && !location.is_empty() {
         format!("{location}-{zone}")
@@ -167,7 +167,7 @@ fn zone_label(provider: Provider, location: &str, zone: &str) -> String {
     }
 }
 
-/// The region of a location, which on Google's side may be a zone (`us-central1-a`).
+/// Returns the region of a location. A GKE location may be a zone (`us-central1-a`).
 fn region(provider: Provider, location: &str) -> &str {
     match location.rsplit_once('-') {
         Some((region, zone)) if provider == Provider::Gke && zone.len() == 1 => region,
@@ -175,7 +175,7 @@ fn region(provider: Provider, location: &str) -> &str {
     }
 }
 
-/// `key=value:NoSchedule`, or an object with the clouds' words for the effects.
+/// Parses a taint given as `key=value:NoSchedule`, or as an object with the cloud's spelling of the effect.
 fn taint(given: &Value) -> Option<Taint> {
     let (key, value, effect) = if let Some(text) = given.as_str() {
         let (taint, effect) = text.rsplit_once(':')?;
@@ -192,7 +192,7 @@ fn taint(given: &Value) -> Option<Taint> {
     let effect = match effect {
         "NO_SCHEDULE" | NO_SCHEDULE => NO_SCHEDULE,
         "NO_EXECUTE" | NO_EXECUTE => NO_EXECUTE,
-        // The others keep nothing off.
+        // Other effects do not prevent scheduling.
         _ => return None,
     };
     Some(Taint {

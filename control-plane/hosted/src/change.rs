@@ -1,34 +1,34 @@
-//! One leaf of a config that the cloud is to have.
+//! Field paths in a provider config, and single-field changes to push to the cloud.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// One step from a config to a leaf.
+/// One segment of a [`Path`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Step {
     /// A field of a struct.
     Field(String),
-    /// An item of a keyed list by the value of its key (a pool by its name), or a key of a map.
+    /// A map key, or the key of an item in a keyed list, such as a pool's name.
     Key(String),
 }
 
-/// Where a leaf is: `nodeGroups[blue].labels[team]`. A leaf that is an atomic group has the fields' names joined by `+`
-/// as its last step (`publicAccess+privateAccess`), and an object of those fields as its value.
+/// The path of a leaf, such as `nodeGroups[blue].labels[team]`. For an atomic group of fields, the last segment is the field
+/// names joined by `+` (`publicAccess+privateAccess`), and the value is an object with those fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Path(pub Vec<Step>);
 
 impl Path {
-    /// One field further.
+    /// Returns this path with a struct field appended.
     #[must_use]
     pub fn field(&self, name: &str) -> Self {
         self.then(Step::Field(name.to_owned()))
     }
 
-    /// One item or key further.
+    /// Returns this path with a map key or list key appended.
     #[must_use]
     pub fn key(&self, key: &str) -> Self {
         self.then(Step::Key(key.to_owned()))
@@ -54,13 +54,13 @@ impl fmt::Display for Path {
     }
 }
 
-/// A leaf that differs upstream and is to be as the config has it.
+/// The desired value of a leaf that differs in the cloud.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Change {
-    /// Where.
+    /// The path of the leaf.
     pub path: Path,
-    /// What it is to become. `None`: the key of a map is to go.
+    /// The new value. `None` removes a map key or a list item.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<Value>,
 }

@@ -1,11 +1,11 @@
-//! When two values of a field are the same.
+//! Semantic equality of config values, and comparison of Kubernetes versions.
 
 use std::collections::BTreeSet;
 
 use evenkeel_shared::hosted::table::{Field, Form, Use};
 use serde_json::Value;
 
-/// Whether two values, either of which may be absent, mean the same. Null is absent; empty is not.
+/// Returns whether two optional values of a field are semantically equal. Null equals absent, but an empty value does not.
 pub fn same(field: &Field, a: Option<&Value>, b: Option<&Value>) -> bool {
     match (given(a), given(b)) {
         (a, b) if a == b => true,
@@ -16,13 +16,13 @@ pub fn same(field: &Field, a: Option<&Value>, b: Option<&Value>) -> bool {
     }
 }
 
-/// A value that is there and is not null.
+/// Returns the value unless it is absent or null.
 pub fn given(value: Option<&Value>) -> Option<&Value> {
     value.filter(|value| !value.is_null())
 }
 
-/// Whether a value leaves the choice to the cloud: it is empty, and only creation decides it or the cloud always has one. Configs
-/// that came from Rancher are full of these.
+/// Returns whether a value leaves the choice to the cloud: it is empty, and the field is either create-only or always has a
+/// value in the cloud. Configs migrated from Rancher have many such values.
 pub fn is_left(field: &Field, value: &Value) -> bool {
     let is_empty = match value {
         Value::String(text) => text.is_empty(),
@@ -33,7 +33,7 @@ pub fn is_left(field: &Field, value: &Value) -> bool {
     (field.usage == Use::Fixed || field.is_left_when_empty) && is_empty
 }
 
-/// Whether two structs are about the same thing, which each may name in its way, and nothing that both say differs.
+/// Returns whether two structs share an identifier (such as `id` or `name`) and agree on every field that both set.
 fn is_one(field: &Field, a: &Value, b: &Value) -> bool {
     let [a, b] = [a, b].map(|value| canonical(field.form, field, value));
     let said = |name: &str| Some((a.get(name)?, b.get(name)?));
@@ -43,7 +43,7 @@ fn is_one(field: &Field, a: &Value, b: &Value) -> bool {
     a == b || (names.any(|(a, b)| a == b) && members.all(|(a, b)| a == b))
 }
 
-/// Order, duplicates, nulls and empty members that mean nothing are gone.
+/// Normalizes a value for comparison by dropping order, duplicates, nulls and insignificant empty fields.
 fn canonical(form: Form, field: &Field, value: &Value) -> Value {
     match (form, value) {
         (Form::Set(_), Value::Array(items)) if field.any_is_empty && is_any(items) => {
@@ -79,13 +79,13 @@ fn canonical(form: Form, field: &Field, value: &Value) -> Value {
     }
 }
 
-/// Whether these are all addresses and no block beside them.
+/// Returns whether the CIDR blocks are exactly `0.0.0.0/0`, with or without `::/0`.
 fn is_any(blocks: &[Value]) -> bool {
     let is_all = |block: &Value| *block == "0.0.0.0/0" || *block == "::/0";
     blocks.iter().all(is_all) && blocks.iter().any(|block| *block == "0.0.0.0/0")
 }
 
-/// `1.34` is the same as `1.34.2`, which is the same as `1.34.2-gke.1`: the shorter one leaves the rest to the cloud.
+/// Returns whether one version is a prefix of the other: `1.34` matches `1.34.2`, which matches `1.34.2-gke.1`.
 fn same_version(a: &Value, b: &Value) -> bool {
     let (Some(a), Some(b)) = (a.as_str(), b.as_str()) else {
         return a == b;
@@ -95,7 +95,7 @@ fn same_version(a: &Value, b: &Value) -> bool {
         .is_some_and(|rest| rest.is_empty() || (!short.is_empty() && rest.starts_with(['.', '-'])))
 }
 
-/// Whether version `a` is before `b`; parts that are no numbers count as 0.
+/// Returns whether version `a` is older than `b`. Non-numeric components count as 0.
 pub fn is_older(a: &str, b: &str) -> bool {
     parts(a) < parts(b)
 }
@@ -108,7 +108,7 @@ fn parts(version: &str) -> Vec<u64> {
         .collect()
 }
 
-/// The minor of a version, `None` when it has none.
+/// Returns the minor version, if there is one.
 pub fn minor(version: &str) -> Option<u64> {
     version
         .trim_start_matches('v')
@@ -148,7 +148,7 @@ mod tests {
                 true,
             ),
             ("publicAccessSources", json!(["::/0"]), json!([]), false),
-            // Regression: an API server that somebody had opened to the world was shown as in step.
+            // An API server that was opened to the internet must not be reported as in sync.
             (
                 "publicAccessSources",
                 json!(["0.0.0.0/0", "10.0.0.0/8"]),
@@ -177,7 +177,7 @@ mod tests {
         }
     }
 
-    /// Regression: what was written in another way than the cloud's was pushed, or was a conflict as soon as somebody changed it.
+    /// A value that is spelled differently from the cloud's must not be pushed, or cause a conflict when it later changes.
     #[test]
     fn what_can_be_said_in_several_ways() {
         let template = |id: &str, name: &str, version: i64| json!({"id": id, "name": name, "version": version});

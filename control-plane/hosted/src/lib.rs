@@ -1,7 +1,7 @@
-//! Hosted clusters: what is to be done so that a config and a cloud agree, and the clouds it is done in.
+//! Reconciles HostedClusters with AKS, EKS and GKE in both directions.
 //!
-//! [`merge`] and [`plan`] are pure; [`change`]s and [`operation`]s are plain data; [`provider`] is how
-//! the loop talks to a cloud, and [`reconcile`] is one pass of the loop over one cluster.
+//! [`merge`] (a three-way merge) and [`plan`] are pure, and produce [`change`]s and [`operation`]s. [`provider`] is the
+//! interface to a cloud, and [`reconcile`] runs one reconcile of one cluster.
 #![deny(missing_docs)]
 
 pub mod cells;

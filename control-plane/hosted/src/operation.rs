@@ -1,4 +1,4 @@
-//! What is asked of a cloud: one operation at a time.
+//! Cloud operations. The reconciler runs at most one per cluster at a time.
 
 use evenkeel_shared::hosted::Provider;
 use serde::{Deserialize, Serialize};
@@ -6,58 +6,58 @@ use serde_json::Value;
 
 use crate::change::Change;
 
-/// The hours that the longest operation may take, and any that is not ours.
+/// The hours after which the slowest operations, and operations that Evenkeel did not start, are reported as overdue.
 pub const LONGEST_PATIENCE: i64 = 24;
 
-/// One operation of a cloud. A provider may need several requests for it, but all of them together are one thing that
-/// runs, and that [`crate::provider::Cloud::poll`] follows.
+/// One change to a cluster in its cloud. A provider may need several requests for it, but they form one long-running
+/// operation that [`crate::provider::Cloud::poll`] tracks.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "camelCase")]
 pub enum Operation {
-    /// Makes the cluster out of a whole config, pools included where the cloud takes them with it.
+    /// Creates the cluster from a whole config, including its pools if the cloud accepts them in the same request.
     CreateCluster {
         /// The config, as in the spec.
         config: Value,
     },
-    /// Raises the control plane's version.
+    /// Upgrades the cluster's control plane.
     Upgrade {
-        /// To this.
+        /// The target Kubernetes version.
         version: String,
     },
-    /// Changes fields of the cluster that go in one call.
+    /// Updates cluster fields that share one cloud API call.
     UpdateCluster {
-        /// The name of the call in the table of fields (`Use::Call`).
+        /// The name of the call in the field table.
         call: String,
-        /// Every leaf that is to change; the others stay as they are upstream. None: it is asked for as it is, which heals it.
+        /// The leaves to change; others keep their upstream values. If empty, the current state is resent to clear a failure.
         changes: Vec<Change>,
     },
-    /// Makes a pool or node group.
+    /// Creates a node pool or node group.
     CreatePool {
-        /// Its name.
+        /// The name of the pool.
         name: String,
-        /// Its config, as in the spec; leaves left out are the cloud's to choose.
+        /// The pool's config, as in the spec. The cloud chooses the values of unset fields.
         config: Value,
     },
-    /// Changes fields of a pool that go in one call; the call of a version is `poolVersion`.
+    /// Updates pool fields that share one cloud API call. The call for a version upgrade is `poolVersion`.
     UpdatePool {
-        /// Its name.
+        /// The name of the pool.
         name: String,
-        /// The name of the call in the table of fields.
+        /// The name of the call in the field table.
         call: String,
-        /// Every leaf that is to change, as paths from the config (`nodePools[blue].count`). None: as with the cluster.
+        /// The leaves to change, with full paths (`nodePools[blue].count`). If empty, the current state is resent.
         changes: Vec<Change>,
     },
     /// Deletes a pool or node group.
     DeletePool {
-        /// Its name.
+        /// The name of the pool.
         name: String,
     },
-    /// Deletes the cluster. Pools are gone by then.
+    /// Deletes the cluster. In EKS, its node groups must be deleted first.
     DeleteCluster,
 }
 
 impl Operation {
-    /// The pool that it touches.
+    /// Returns the name of the pool that the operation affects, if any.
     pub fn pool(&self) -> Option<&str> {
         match self {
             Self::CreatePool { name, .. }
@@ -67,7 +67,7 @@ impl Operation {
         }
     }
 
-    /// The leaves that it changes one by one.
+    /// Returns the leaf changes of an update. Other operations have none.
     pub fn changes(&self) -> &[Change] {
         match self {
             Self::UpdateCluster { changes, .. } | Self::UpdatePool { changes, .. } => changes,
@@ -75,7 +75,7 @@ impl Operation {
         }
     }
 
-    /// The paths of the config that it is about; none when that is the cluster as a whole.
+    /// Returns the config paths that the operation affects. Creating or deleting the cluster has none.
     pub fn fields(&self, provider: Provider) -> Vec<String> {
         match self {
             Self::CreateCluster { .. } | Self::DeleteCluster => Vec::new(),
@@ -90,10 +90,10 @@ impl Operation {
         }
     }
 
-    /// Hours after which somebody is told that it still runs. Clouds need a fraction of that.
+    /// Returns the hours after which the operation is reported as overdue. Clouds normally need a fraction of that.
     pub fn patience(&self) -> i64 {
         match self {
-            // Nodes are replaced one after the other, and each may take an hour to drain.
+            // Nodes are replaced one at a time, and each may take an hour to drain.
             Self::UpdatePool { call, .. }
                 if matches!(call.as_str(), "poolVersion" | "launchTemplate") =>
             {
@@ -104,7 +104,7 @@ impl Operation {
         }
     }
 
-    /// What it is, for people.
+    /// Returns a short description for events and conditions.
     pub fn title(&self) -> String {
         match self {
             Self::CreateCluster { .. } => "create the cluster".into(),

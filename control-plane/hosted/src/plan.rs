@@ -1,4 +1,4 @@
-//! Operations for what is to change, in the order in which clouds accept them.
+//! Turns a merge result into cloud operations, in an order that the clouds accept.
 
 use evenkeel_shared::hosted::Provider;
 use serde_json::Value;
@@ -10,20 +10,20 @@ use crate::{
     operation::Operation,
 };
 
-/// How many minors a pool may be behind its control plane.
+/// The number of minor versions that a node pool may be behind its control plane.
 const SKEW: u64 = 3;
 
-/// Operations, and what has to wait.
+/// The operations to run, and the changes that are blocked.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
-    /// In order: the first is the next one.
+    /// The operations in execution order.
     pub operations: Vec<Operation>,
-    /// Paths that wait, and why.
+    /// The path of each blocked change, with the reason.
     pub waiting: Vec<(String, String)>,
 }
 
-/// The plan for a merge's outcome: the control plane's version before all, its other calls in the order of the table,
-/// then pools: new ones, changes, and deletions last. A pool's version waits for the control plane's.
+/// Orders the operations: the control plane upgrade, other cluster updates in field table order, then pool creations,
+/// updates and deletions. Version changes that would violate the version skew policy wait.
 pub fn plan(provider: Provider, upstream: &Value, outcome: &Outcome) -> Plan {
     let mut plan = Plan::default();
     let standing = upstream["kubernetesVersion"].as_str().unwrap_or_default();
@@ -48,7 +48,7 @@ pub fn plan(provider: Provider, upstream: &Value, outcome: &Outcome) -> Plan {
                 None => upgrade = Some(to.to_owned()),
             },
             (Some(_), true, Some(to)) if is_ahead(to, standing) => {
-                let why = format!("the control plane is at {standing}");
+                let why = format!("the control plane is at {standing} and must be upgraded first");
                 plan.waiting.push((change.path.to_string(), why));
             }
             _ => match calls
@@ -64,7 +64,7 @@ pub fn plan(provider: Provider, upstream: &Value, outcome: &Outcome) -> Plan {
     operations.extend(upgrade.map(|version| Operation::Upgrade { version }));
     let (of_pools, mut of_cluster): (Vec<_>, Vec<_>) =
         calls.into_iter().partition(|(pool, ..)| pool.is_some());
-    // GKE's controller of network policies comes before them, and goes after them.
+    // GKE's network policy add-on must be enabled before network policies, and disabled after them.
     of_cluster.sort_by_key(|(_, _, changes)| {
         let mut changes = changes.iter();
         !changes.any(|change| {
@@ -80,7 +80,9 @@ pub fn plan(provider: Provider, upstream: &Value, outcome: &Outcome) -> Plan {
             .iter()
             .find_map(|field| config[*field].as_str());
         if let Some(version) = version.filter(|version| is_ahead(version, standing)) {
-            let why = format!("version {version}: the control plane is at {standing}");
+            let why = format!(
+                "version {version}: the control plane is at {standing} and must be upgraded first"
+            );
             let path = format!("{}[{name}]", provider.pools_field());
             plan.waiting.push((path, why));
             continue;
@@ -102,12 +104,12 @@ pub fn plan(provider: Provider, upstream: &Value, outcome: &Outcome) -> Plan {
     plan
 }
 
-/// Whether a pool's version is ahead of the control plane's: by a minor, or by a patch where both say one.
+/// Returns whether a pool's version is newer than the control plane's. Patch versions count only if both have one.
 fn is_ahead(pool: &str, standing: &str) -> bool {
     !standing.is_empty() && !pool.starts_with(standing) && is_older(standing, pool)
 }
 
-/// Why the control plane may not have this version yet.
+/// Returns why the control plane cannot be upgraded to `version` yet, if a pool would fall too far behind.
 fn skewed(provider: Provider, upstream: &Value, version: &str) -> Option<String> {
     let wanted = minor(version)?;
     let pools = upstream[provider.pools_field()].as_array()?;
@@ -121,7 +123,7 @@ fn skewed(provider: Provider, upstream: &Value, version: &str) -> Option<String>
             let name = pool[provider.pool_name_field()]
                 .as_str()
                 .unwrap_or_default();
-            format!("pool {name} is at {standing}, and may be at most {SKEW} minors behind")
+            format!("upgrade pool {name} first: it is at {standing}, and may be at most {SKEW} minor versions behind")
         })
     })
 }

@@ -1,13 +1,13 @@
-//! How the loop talks to a cloud. The loop decides; a [`Cloud`] reads, sends and follows, and decides nothing.
+//! The interface between the reconciler and a cloud provider. A [`Cloud`] only reads, sends and polls; the reconciler decides.
 //!
-//! The life of an operation, as the loop drives it:
+//! The reconciler runs an operation in these steps:
 //!
-//! 1. [`Cloud::observe`], right before; the answer's [`Observation::preconditions`] go along with the request;
-//! 2. the operation and its token are stored;
-//! 3. [`Cloud::start`]; the answer's id is stored;
-//! 4. [`Cloud::poll`] until it is over. Where the answer of 3 was lost ([`Class::Unanswered`], or a crash between 2 and
-//!    the storing of the id), [`Cloud::find`] tells whether the cloud has it, and only if it does not, the next pass
-//!    decides anew, from what it sees then and with a token of its own.
+//! 1. It calls [`Cloud::observe`], whose [`Observation::preconditions`] are sent with the request.
+//! 2. It stores the operation and its idempotency token in the status.
+//! 3. It calls [`Cloud::start`] and stores the operation ID from the response.
+//! 4. It calls [`Cloud::poll`] until the operation ends. If the response in step 3 was lost ([`Class::Unanswered`], or a
+//!    crash before the ID was stored), [`Cloud::find`] checks whether the cloud received the request. Only if it did not
+//!    does the reconciler plan again, from a fresh observation and with a new token.
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
@@ -17,14 +17,14 @@ use serde_json::Value;
 
 use crate::operation::Operation;
 
-/// What [`Clouds::connect`] goes by: one cluster's config, and its credential.
+/// The config and credential of one cluster, from which [`Clouds::connect`] builds a client.
 #[derive(Clone)]
 pub struct Target {
-    /// The cloud.
+    /// The cloud provider.
     pub provider: Provider,
-    /// The config as in the spec: the cluster's name, its place, and where the cloud is reached.
+    /// The config from the spec, which has the cluster's name, its location and the cloud's endpoints.
     pub config: Value,
-    /// The data of the Secret that the config names; `None`: the identity of the surroundings.
+    /// The data of the Secret that the config names. `None` selects the control plane's ambient credentials.
     pub credential: Option<BTreeMap<String, Vec<u8>>>,
 }
 
@@ -37,22 +37,22 @@ impl fmt::Debug for Target {
     }
 }
 
-/// Makes clients. What they share (connections, tokens, rate limits per account and region) is never shared between two
-/// credentials.
+/// A factory of cloud clients. Clients share connections, tokens and per-account, per-region rate limits, but only if they
+/// use the same credential.
 pub trait Clouds: Send + Sync {
-    /// A client of one cluster. It sends nothing yet; a credential that cannot be read is [`Class::Credentials`].
+    /// Builds the client for one cluster without sending a request. An unreadable credential is [`Class::Credentials`].
     fn connect(&self, target: &Target) -> Result<Box<dyn Cloud>, CloudError>;
 }
 
-/// One cluster in its cloud. Every request has a deadline; whoever calls a method, which may be many of them, sets one for the
-/// whole.
+/// A cloud API client for one cluster. Each request has a timeout, but a method may send many requests, so the caller must
+/// set an overall deadline.
 pub trait Cloud: Send + Sync {
-    /// The cluster as it is; `None`: the cloud has none of this name. All lists are read to their end.
+    /// Reads the cluster, following all pagination. Returns `None` if the cloud has no cluster of this name.
     fn observe(&self) -> BoxFuture<'_, Result<Option<Observation>, CloudError>>;
 
-    /// Sends an operation. `seen` is the observation that it was decided upon (`None`: there is no cluster), and `token`
-    /// makes a repeated request the same one where the cloud has such a thing; a new cluster tells it from then on
-    /// ([`Observation::made_by`]). Where the operation's outcome is there at once (tags in EKS), the answer is
+    /// Starts an operation. `seen` is the observation that it was planned from, or `None` if the cluster does not exist.
+    /// `token` is the idempotency token, if the cloud supports one; a new cluster also reports it as
+    /// [`Observation::made_by`]. An operation that completes synchronously, such as tagging in EKS, returns
     /// [`Started::Done`].
     fn start<'a>(
         &'a self,
@@ -61,104 +61,104 @@ pub trait Cloud: Send + Sync {
         token: &'a str,
     ) -> BoxFuture<'a, Result<Started, CloudError>>;
 
-    /// How far a started operation is. `id` is what [`Started::Running`] gave.
+    /// Returns the progress of an operation. `id` comes from [`Started::Running`].
     fn poll<'a>(
         &'a self,
         operation: &'a Operation,
         id: &'a str,
     ) -> BoxFuture<'a, Result<Progress, CloudError>>;
 
-    /// What became of a request whose answer was lost, from the cloud's own records and from what is there now.
+    /// Looks up a request whose response was lost, using the cloud's operation records and the cluster's current state.
     fn find<'a>(
         &'a self,
         operation: &'a Operation,
         token: &'a str,
     ) -> BoxFuture<'a, Result<Found, CloudError>>;
 
-    /// The account that the credential reaches, as [`Observation::account`] has it.
+    /// Returns the account of the credential, in the form of [`Observation::account`].
     fn account(&self) -> BoxFuture<'_, Result<String, CloudError>>;
 
-    /// What an agent is installed with: the API server's address, its CA, and a short-lived token.
+    /// Returns the credentials for installing the agent: the API server's URL, its CA and a short-lived token.
     fn access(&self) -> BoxFuture<'_, Result<Access, CloudError>>;
 }
 
-/// A cluster as its cloud shows it.
+/// The state of a cluster as its cloud reports it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Observation {
-    /// AWS' account, Azure's subscription or Google's project that holds it; empty: the cloud does not say.
+    /// The AWS account, Azure subscription or Google Cloud project of the cluster. It is empty if not reported.
     pub account: String,
-    /// What tells it from another cluster of the same name, before or after it; empty: the cloud does not say.
+    /// An ID that distinguishes the cluster from earlier or later ones of the same name. It is empty if not reported.
     pub instance: String,
-    /// The token of the request that made it, where it says so; else empty.
+    /// The idempotency token of the request that created the cluster. It is empty if not reported.
     pub made_by: String,
-    /// In the shape of the config, with its identity fields. Every reported field that the cloud has is there: where it
-    /// has nothing, that is `""`, `[]`, `{}` or `false`, and never left out, because a field left out means that the
-    /// cloud did not say.
+    /// The cluster in the form of the config, including the identity fields. A reported field without a value must be `""`,
+    /// `[]`, `{}` or `false` rather than absent, because the merge treats an absent field as not reported and so as
+    /// unchanged.
     pub upstream: Value,
-    /// Whether something runs, ours or another's, as the cloud says.
+    /// Whether an operation is running, regardless of who started it.
     pub activity: Activity,
-    /// What is sent along with a request made from this observation: etags, fingerprints, resource versions, and the raw
-    /// document where a request is made out of it. For the provider's own eyes; never stored.
+    /// Provider-specific data for requests that are planned from this observation: etags, fingerprints, resource versions,
+    /// and the raw document if requests are built from it. It is opaque to the reconciler and never stored.
     pub preconditions: Value,
-    /// What the cloud says is wrong, in its words.
+    /// The health issues that the cloud reports, verbatim.
     pub problems: Vec<String>,
-    /// Pools that a change failed in, and that stay as they are until the cloud is asked again.
+    /// The pools that are in a failed state until the failed request is repeated.
     pub failed_pools: Vec<String>,
-    /// `host:port` or URL of the API server; empty while there is none.
+    /// The `host:port` or URL of the API server. It is empty until the cluster has one.
     pub endpoint: String,
-    /// Zones in which each pool's nodes may be, by the pool's name.
+    /// The zones that each pool's nodes can run in, by pool name.
     pub pool_zones: BTreeMap<String, Vec<String>>,
 }
 
-/// Whether a cloud is at work on a cluster.
+/// Whether the cloud is running an operation on a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Activity {
-    /// Nothing runs.
+    /// No operation is running.
     #[default]
     Idle,
-    /// This runs: the cloud's own name of the state or operation.
+    /// An operation is running. The string is the cloud's name for the state or the operation.
     Busy(String),
-    /// The cluster failed (to be created, to be updated) and waits for somebody.
+    /// The cluster's creation or last update failed, and the cloud will not recover by itself.
     Failed(String),
 }
 
-/// What a cloud answered to a request.
+/// The cloud's response to an accepted request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Started {
-    /// It runs under this id, which [`Cloud::poll`] understands, also in another process.
+    /// The operation is running. [`Cloud::poll`] accepts this ID, even in another process.
     Running(String),
-    /// It is done already.
+    /// The operation completed synchronously.
     Done,
 }
 
-/// How far an operation is.
+/// The progress of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// Not over yet; ask again after this, when the cloud said so.
+    /// The operation is still running. The duration is the polling interval that the cloud requested, if any.
     Running(Option<Duration>),
-    /// Over, and done.
+    /// The operation succeeded.
     Succeeded,
-    /// Over, and not done: the cloud's words.
+    /// The operation failed with this message from the cloud.
     Failed(String),
 }
 
-/// What became of a request whose answer was lost.
+/// The result of looking up a request whose response was lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// The cloud has it, and it runs or ran under this id.
+    /// The cloud received the request. The operation is running or has run under this ID.
     Running(String),
-    /// What it asked for is so.
+    /// The requested state has been reached.
     Done,
-    /// The cloud never had it.
+    /// The cloud never received the request.
     Nothing,
 }
 
-/// A way into a cluster.
+/// The credentials for a hosted cluster's API server.
 #[derive(Clone)]
 pub struct Access {
-    /// `https://…`
+    /// The URL of the API server.
     pub server: String,
-    /// PEM.
+    /// The CA bundle, in PEM format.
     pub ca: Vec<u8>,
     /// A bearer token.
     pub token: String,
@@ -172,43 +172,43 @@ impl fmt::Debug for Access {
     }
 }
 
-/// A cloud's refusal, told apart by its codes and never by its words.
+/// An error from a cloud API. It is classified by its error code, never by its message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{code}: {message}")]
 pub struct CloudError {
-    /// What follows from it.
+    /// The class, which determines how the reconciler reacts.
     pub class: Class,
-    /// The cloud's own code (`ResourceInUseException`); `timeout`, `connect` and the like for the transport's.
+    /// The cloud's error code (`ResourceInUseException`), or a transport code such as `timeout` or `connect`.
     pub code: String,
-    /// The cloud's own words, without anything of a credential.
+    /// The cloud's message, with credentials redacted.
     pub message: String,
-    /// Not before this, when the cloud said so.
+    /// The delay that the cloud requested before a retry, if any.
     pub retry_after: Option<Duration>,
 }
 
-/// What follows from an error.
+/// The class of a cloud error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Class {
-    /// The credential is not there, not readable, revoked or expired: nothing is asked until it changes.
+    /// The credential is missing, unreadable, revoked or expired. Requests are suspended until it changes.
     Credentials,
-    /// The credential is good and lacks this permission (`eks:UpdateNodegroupConfig`).
+    /// The credential is valid but lacks this permission (`eks:UpdateNodegroupConfig`).
     Forbidden(String),
-    /// What was named is not there.
+    /// The resource does not exist.
     NotFound,
-    /// It exists already.
+    /// The resource already exists.
     Exists,
-    /// Something runs that excludes this: waiting, no failure.
+    /// A conflicting operation is running. The reconciler waits and does not count a failure.
     Busy,
-    /// A precondition did not hold: read and decide again, no failure.
+    /// A precondition failed. The reconciler reads and plans again, and does not count a failure.
     Stale,
-    /// Too many requests.
+    /// The cloud's rate limit was exceeded.
     Throttled,
-    /// The request is wrong, and will be the next time too.
+    /// The request is invalid and will fail again.
     Invalid,
-    /// A limit of the account.
+    /// A quota of the account was exceeded.
     Quota,
-    /// The cloud is ill or not reached, and the request was not carried out.
+    /// The cloud is unavailable or unreachable, and the request was not executed.
     Unavailable,
-    /// The request may or may not have been carried out: the answer was lost.
+    /// The response was lost, so the request may or may not have been executed.
     Unanswered,
 }

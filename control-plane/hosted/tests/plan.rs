@@ -1,4 +1,4 @@
-//! The plan: what is sent in which order, and what waits for what.
+//! Tests of the order of operations and of changes that must wait.
 
 use evenkeel_hosted::{
     change::{Change, Path},
@@ -33,7 +33,7 @@ fn upstream(version: &str, pool: &str) -> Value {
     json!({"kubernetesVersion": version, "nodeGroups": [{"nodegroupName": "a", "version": pool}]})
 }
 
-/// Name, the cloud, the merge's outcome, the titles of the operations, what waits and why.
+/// The case's name, the upstream config, the merge result, the expected operation titles, and the expected blocked paths.
 type Row = (
     &'static str,
     Value,
@@ -106,10 +106,13 @@ fn what_goes_first_and_what_waits() {
             },
             &["upgrade the control plane to 1.34"],
             &[
-                ("nodeGroups[a].version", "the control plane is at 1.33"),
+                (
+                    "nodeGroups[a].version",
+                    "the control plane is at 1.33 and must be upgraded first",
+                ),
                 (
                     "nodeGroups[new]",
-                    "version 1.34: the control plane is at 1.33",
+                    "version 1.34: the control plane is at 1.33 and must be upgraded first",
                 ),
             ],
         ),
@@ -124,7 +127,7 @@ fn what_goes_first_and_what_waits() {
             &[],
         ),
         (
-            "four are not",
+            "four minors behind is not allowed",
             upstream("1.33", "1.30"),
             Outcome {
                 pushes: vec![leaf("kubernetesVersion", "version", "1.34")],
@@ -133,7 +136,7 @@ fn what_goes_first_and_what_waits() {
             &[],
             &[(
                 "kubernetesVersion",
-                "pool a is at 1.30, and may be at most 3 minors behind",
+                "upgrade pool a first: it is at 1.30, and may be at most 3 minor versions behind",
             )],
         ),
         (
@@ -173,7 +176,7 @@ fn what_goes_first_and_what_waits() {
     }
 }
 
-/// Regression: GKE does not take the controller of network policies away before them, and that was asked for first.
+/// GKE rejects disabling the network policy add-on while network policies are still enabled.
 #[test]
 fn network_policies_go_before_their_controller() {
     let push = |path: Path, call: &'static str, on: bool| Push {

@@ -1,14 +1,14 @@
-//! The four-way table of the design, over every shape and every combination of absent, null, empty and other values.
+//! Tests of the three-way merge for every field shape and every combination of absent, null, empty and other values.
 
 use evenkeel_hosted::merge::{Input, Outcome, merge, overlay};
 use evenkeel_shared::hosted::{ConflictPolicy, Provider};
 use serde_json::{Value, json};
 
-/// What a side has: nothing at all, or a value (null is one).
+/// The value on one side. `None` is absent, which differs from null.
 type Side = Option<Value>;
 
-/// A shape: its name, the path of its leaf, its values, whether its absence is a value of a managed thing, and how a
-/// config is made that has it.
+/// A field shape: its name, its leaf's path, sample values, whether absence counts as a managed value, and a function that
+/// builds a config with a given value.
 struct Shape {
     name: &'static str,
     path: &'static str,
@@ -100,7 +100,7 @@ struct Result {
     conflict: bool,
 }
 
-/// The table, as it is written down in the design. A null side is an absent one.
+/// Returns the expected merge result from an independent statement of the rules. Null counts as absent.
 fn table(d: &Side, u: &Side, b: &Side, absence: bool, policy: &ConflictPolicy) -> Result {
     let given = |side: &Side| side.clone().filter(|value| !value.is_null());
     let (d, u, b) = (given(d), given(u), given(b));
@@ -238,7 +238,7 @@ fn an_atomic_group_is_one_leaf() {
     }
 }
 
-/// Regression: one field of a group, managed alone, was sent as an object, which EKS' client took for false.
+/// If only one field of an atomic group is managed, it must be sent as a scalar. The EKS client reads an object as false.
 #[test]
 fn one_field_of_a_group_is_a_field() {
     let cloud = json!({"publicAccess": true, "privateAccess": true});
@@ -261,8 +261,8 @@ fn one_field_of_a_group_is_a_field() {
     assert_eq!(got.synced, json!({"privateAccess": true}));
 }
 
-/// Regression: clouds say nothing of a pool's bounds while it does not scale itself, and to switch that on here was a conflict
-/// for ever.
+/// Clouds omit a pool's bounds while autoscaling is off. Enabling autoscaling in the spec must be a push, not a permanent
+/// conflict.
 #[test]
 fn a_pool_starts_to_scale_itself() {
     type Place = fn(Value) -> Value;
@@ -307,19 +307,19 @@ fn a_pool_starts_to_scale_itself() {
             assert_eq!(change.path.to_string(), path);
             assert_eq!(change.to, Some(wanted.clone()), "{provider:?}");
         }
-        // The console switches it off: the bounds stay for another time.
+        // The console disables autoscaling. The spec keeps the bounds for later.
         let scales = pools(wanted.clone());
         let got = read(&scales, &off, &scales);
         let idle = pools(json!({on: false, least: 1, most: 3}));
         assert!(is_still(&got) && got.config == idle, "{}", got.config);
-        // Bounds that are not in force are nothing to push.
+        // Bounds are not pushed while autoscaling is off.
         let got = read(&idle, &off, &off);
         assert!(is_still(&got) && got.conflicts.is_empty(), "{provider:?}");
     }
 }
 
-/// Regression: what a config leaves to the cloud at creation, as Rancher's do with an empty value, and what no cloud tells of it
-/// afterwards, were conflicts for ever.
+/// Create-only fields must not conflict if the config leaves them empty, as configs migrated from Rancher do, or if the cloud
+/// never reports them.
 #[test]
 fn what_creation_decided_is_no_conflict() {
     let config = json!({"ipAllocationPolicy": {"clusterIpv4CidrBlock": "", "createSubnetwork": true, "useIpAliases": true},
@@ -339,11 +339,14 @@ fn what_creation_decided_is_no_conflict() {
     };
     let got = read(&config, &cloud, &json!({}));
     assert!(is_still(&got) && got.conflicts.is_empty(), "{got:?}");
-    assert_eq!(got.config, config, "it stays as it is written");
+    assert_eq!(got.config, config, "the config is unchanged");
     let shown = overlay(Provider::Gke.fields(), &cloud, &config, &got.synced);
     let block = &shown["ipAllocationPolicy"]["clusterIpv4CidrBlock"];
-    assert_eq!(block, "10.4.0.0/14", "what it is, is shown");
-    // The pool can go, on either side.
+    assert_eq!(
+        block, "10.4.0.0/14",
+        "the effective spec has the cloud's value"
+    );
+    // Either side can delete the pool.
     let without = |config: &Value| {
         let mut config = config.clone();
         config["nodePools"] = json!([{"name": "q"}]);
@@ -355,12 +358,12 @@ fn what_creation_decided_is_no_conflict() {
     assert_eq!(here.delete, ["p"]);
 }
 
-/// Regression: a patch that somebody asked for was taken for the minor that both sides had agreed on, and never pushed; and one
-/// that the cloud chose replaced the minor in the config.
+/// A patch version in the spec must be pushed even if the base has the same minor version. A patch version that the cloud
+/// chose must not replace a minor version in the spec.
 #[test]
 fn a_version_may_leave_the_patch_to_the_cloud() {
     let version = |version: &str| json!({"kubernetesVersion": version});
-    // Config, cloud and base; config and base after that; whether it is pushed.
+    // Desired, upstream and base; the expected config and base; whether the version is pushed.
     let table = [
         ("1.35.9", "1.35.7", "1.35", "1.35.9", "1.35.7", true),
         ("1.35", "1.35.7", "1.35", "1.35", "1.35.7", false),
@@ -378,7 +381,7 @@ fn a_version_may_leave_the_patch_to_the_cloud() {
     }
 }
 
-/// Regression: to change what the config had as an empty text was a conflict, and an empty list of zones was pushed for ever.
+/// Changing a field from the empty string must not conflict, and an empty list of zones must not be pushed.
 #[test]
 fn an_empty_value_may_mean_what_the_cloud_says() {
     let own = |what: &str| format!("{what}.googleapis.com/kubernetes");
@@ -400,12 +403,12 @@ fn an_empty_value_may_mean_what_the_cloud_says() {
         });
         assert!(got.conflicts.is_empty(), "{:?}", got.conflicts);
         assert_eq!(got.pushes.len(), pushes, "{:?}", got.pushes);
-        assert_eq!(got.config, *desired, "it stays as it is written");
+        assert_eq!(got.config, *desired, "the config is unchanged");
     }
 }
 
-/// Regression: the cloud was read as it had been before the edit here, when its key had been gone for a moment: that was taken for
-/// an agreement on the deletion, and the value that the console had set since came back.
+/// A stale read that briefly lacks a key must not count as agreement with the key's removal from the spec. Otherwise the value
+/// that the console has set since would be adopted silently.
 #[test]
 fn a_reading_from_before_the_edit_proves_no_agreement() {
     let tags = |tags: Value| json!({"tags": tags});
@@ -428,7 +431,7 @@ fn a_reading_from_before_the_edit_proves_no_agreement() {
     assert_eq!(got.conflicts[0].path, "tags[a]");
 }
 
-/// Regression: a group that both sides made with values of their own was a conflict for one turn, and then lost the console's.
+/// A group that both sides created with different values stays a conflict across reconciles, so the console's values survive.
 #[test]
 fn what_both_sides_made_stays_a_conflict() {
     let group = |size: i64, label: &str| {
@@ -445,13 +448,13 @@ fn what_both_sides_made_stays_a_conflict() {
         assert!(is_still(&got), "{:?}", got.pushes);
         synced = got.synced;
     }
-    // It is gone there: that is not agreed on either.
+    // Deleting the group on either side is also a conflict.
     let gone = json!({"nodeGroups": [{"nodegroupName": "other"}]});
     for (d, u) in [(&here, &gone), (&gone, &there)] {
         let got = run(d, u, &synced, &ConflictPolicy::Hold);
         assert!(is_still(&got) && got.conflicts[0].path == "nodeGroups[g]");
     }
-    // Somebody gives way.
+    // The spec takes the cloud's values, which resolves the conflict.
     let got = run(&there, &there, &synced, &ConflictPolicy::Hold);
     assert!(is_still(&got) && got.conflicts.is_empty());
     let got = run(
@@ -463,7 +466,7 @@ fn what_both_sides_made_stays_a_conflict() {
     assert_eq!(got.pushes.len(), 1);
 }
 
-/// Cases of the rules beside the table: config, cloud, base; then what is pushed, adopted, held.
+/// Tests the special cases of the merge. The arguments are the desired, upstream and base configs.
 #[test]
 fn rules_beside_the_table() {
     let eks = |d: Value, u: Value, b: Value| run(&d, &u, &b, &ConflictPolicy::Hold);
@@ -471,10 +474,10 @@ fn rules_beside_the_table() {
         let groups = names.iter().map(|name| json!({"nodegroupName": name}));
         json!({"nodeGroups": groups.collect::<Vec<_>>()})
     };
-    // Nothing is managed in an import without fields: nothing happens, whatever is upstream.
+    // An imported cluster without fields manages nothing, whatever is upstream.
     let got = eks(json!({"imported": true}), pools(&["a", "b"]), json!(null));
     assert!(is_still(&got) && got.adopted.is_empty() && got.managed.is_empty());
-    // One group's labels are managed in an import: the other group is nobody's.
+    // In an imported cluster that manages one group's labels, the other group stays unmanaged.
     let labelled =
         json!({"imported": true, "nodeGroups": [{"nodegroupName": "a", "labels": {"t": "x"}}]});
     let upstream = json!({"nodeGroups": [{"nodegroupName": "a", "labels": {}, "maxSize": 3}, {"nodegroupName": "b"}]});
@@ -485,7 +488,7 @@ fn rules_beside_the_table() {
         got.pushes[0].change.path.to_string(),
         "nodeGroups[a].labels[t]"
     );
-    // Regression: another group of the import could not be managed any more, once there was one.
+    // A second group of an imported cluster can become managed later.
     let managed = json!({"nodeGroups": [{"nodegroupName": "a", "maxSize": 3}]});
     let upstream = json!({"nodeGroups": [{"nodegroupName": "a", "maxSize": 3}, {"nodegroupName": "b", "maxSize": 3}]});
     let mut both = upstream.clone();
@@ -497,15 +500,15 @@ fn rules_beside_the_table() {
         got.pushes[0].change.path.to_string(),
         "nodeGroups[b].maxSize"
     );
-    // rancher#31896: a group made in the console of a cluster that was created here is adopted.
+    // rancher#31896: a group that is created in the console is adopted if Evenkeel created the cluster.
     let got = eks(pools(&["a"]), pools(&["a", "b"]), pools(&["a"]));
     assert!(is_still(&got));
     assert_eq!(got.config, pools(&["a", "b"]));
-    // rancher#28967: one that the console deleted does not come back.
+    // rancher#28967: a group that is deleted in the console is not recreated.
     let got = eks(pools(&["a", "b"]), pools(&["a"]), pools(&["a", "b"]));
     assert!(is_still(&got));
     assert_eq!(got.config, pools(&["a"]));
-    // rancher#29023: nor does it with an edit of something else that was made here before anybody looked.
+    // rancher#29023: an unrelated edit of the spec before the next refresh does not recreate it either.
     let tagged = |mut config: Value, tag: &str| {
         config["tags"] = json!({"t": tag});
         config
@@ -517,22 +520,22 @@ fn rules_beside_the_table() {
     );
     assert_eq!(got.config, tagged(pools(&["a"]), "new"));
     assert!(got.create.is_empty() && got.pushes.len() == 1, "{got:?}");
-    // A group that was deleted here is deleted, and the last one is not.
+    // A group that is removed from the spec is deleted, unless it is the last one.
     assert_eq!(
         eks(pools(&["a"]), pools(&["a", "b"]), pools(&["a", "b"])).delete,
         ["b"]
     );
     let got = eks(pools(&[]), pools(&["a", "b"]), pools(&["a", "b"]));
     assert_eq!((got.delete.len(), got.conflicts.len()), (0, 2));
-    // Regression: labels that were added here to a group that the console deletes vanished with it.
+    // Labels added in the spec to a group that the console deletes cause a conflict instead of being lost.
     let labelled = json!({"nodeGroups": [{"nodegroupName": "a", "labels": {"l": "1"}}, {"nodegroupName": "b"}]});
     let got = eks(labelled.clone(), pools(&["b"]), pools(&["a", "b"]));
     assert_eq!(got.conflicts[0].path, "nodeGroups[a]");
     assert_eq!(got.config, labelled);
-    // A version never goes down.
+    // A version cannot be downgraded.
     let version = |version: &str| json!({"kubernetesVersion": version});
     let got = eks(version("1.30"), version("1.34"), version("1.34"));
-    assert!(is_still(&got) && got.conflicts[0].reason.contains("never goes down"));
+    assert!(is_still(&got) && got.conflicts[0].reason.contains("cannot be downgraded"));
     // rancher#37608: foreign tags are adopted, and never removed.
     let got = eks(
         json!({"tags": {"a": "1"}}),
@@ -563,12 +566,12 @@ fn what_the_cloud_owns_is_observed() {
     let got = aks(&pool(9, true), &pool(7, true), &pool(7, true));
     assert!(
         is_still(&got),
-        "a count is not fought over, whatever the policy"
+        "an autoscaled count is never pushed, whatever the policy"
     );
     assert!(got.conflicts[0].reason.contains("enableAutoScaling"));
     let got = aks(&pool(9, false), &pool(7, false), &pool(7, false));
     assert_eq!(got.pushes.len(), 1);
-    // Regression: a config with an old size took the nodes back that EKS' cluster autoscaler had added.
+    // An outdated size in the spec must not remove nodes that the cluster autoscaler added in EKS.
     for (tag, pushes) in [("true", 0), ("false", 1)] {
         let group = |size: i64| {
             json!({"nodeGroups": [{"nodegroupName": "g", "desiredSize": size,
@@ -583,7 +586,7 @@ fn what_the_cloud_owns_is_observed() {
         let why = "the cloud sets it while tags/k8s.io/cluster-autoscaler/enabled is on";
         assert_eq!(held, (pushes == 0).then_some(why), "{tag}");
     }
-    // Regression: a pool that had scaled itself since the last reading could not be deleted here.
+    // A pool that has autoscaled since the last refresh can still be deleted through the spec.
     for (scales, want) in [(true, Vec::new()), (false, vec!["nodePools[p]"])] {
         let with = |count: i64| {
             let mut pools = pool(count, scales);

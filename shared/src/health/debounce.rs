@@ -1,13 +1,13 @@
-//! A change of Ready counts only after it held, without a break, for a while.
+//! Debounces the Ready condition: a change is published only after it has lasted for a threshold without interruption.
 //!
-//! 1. An observation that differs from the one before begins a new run.
-//! 2. While the published condition says the opposite (True against not True), it stays until the run is as long as
-//!    the threshold: success for True, failure for False. At exactly the threshold the change counts.
-//! 3. From Unknown to False there is nothing to hold back.
-//! 4. Without a published condition, or without a memory, the observation counts at once.
-//! 5. After a restart the memory is the published condition's: its status and the time since its last transition. So
-//!    a restart holds nothing shorter, and an agent that was only cut off, whose condition the control plane turned
-//!    Unknown, is believed at once.
+//! 1. An observation that differs from the previous one starts a new streak.
+//! 2. While the published condition is the opposite (True versus not True), it stays until the streak reaches the
+//!    threshold: the success threshold for True, the failure threshold for False. The threshold is inclusive.
+//! 3. A change from Unknown to False is not delayed.
+//! 4. Without a published condition or a previous observation, the observation is published immediately.
+//! 5. After a restart, the streak is restored from the published condition's status and last transition time, so a restart
+//!    never shortens a delay. If the control plane set the condition to Unknown because the agent was disconnected, the
+//!    agent's next observation is published immediately.
 
 use std::time::Duration;
 
@@ -16,28 +16,28 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::probe::Observation;
 
-/// Thresholds of both directions.
+/// How long a change must last before it is published.
 #[derive(Clone, Copy, Debug)]
 pub struct Thresholds {
-    /// For turning True.
+    /// The threshold for a change to True.
     pub success: Duration,
-    /// For turning False.
+    /// The threshold for a change to False.
     pub failure: Duration,
 }
 
-/// The status of the condition that stands in the control plane.
+/// The status of the Ready condition that is stored in the control plane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Published {
-    /// Ready.
+    /// The cluster is ready.
     True,
-    /// Not.
+    /// The cluster is not ready.
     False,
-    /// Nothing was heard for too long.
+    /// The control plane has received no heartbeat for too long.
     Unknown,
 }
 
 impl Published {
-    /// The status of a condition.
+    /// Returns the status of a condition.
     pub fn of(condition: &Condition) -> Self {
         match condition.status.as_str() {
             "True" => Self::True,
@@ -47,21 +47,21 @@ impl Published {
     }
 }
 
-/// How long a condition has stood. A clock that was set back makes that nothing.
+/// Returns the time since a condition's last transition, or zero if the clock was set back.
 pub fn standing_for(condition: &Condition, now: Timestamp) -> Duration {
     Duration::try_from(now.duration_since(condition.last_transition_time.0)).unwrap_or_default()
 }
 
-/// What comes of an observation.
+/// Whether an observation is published or delayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// It counts.
+    /// The observation is published.
     Publish,
-    /// The published condition stays for now: the run is `held` long of `threshold`.
+    /// The published condition stays, because the streak has not reached the threshold.
     Hold {
-        /// How long the run is.
+        /// The length of the streak.
         held: Duration,
-        /// How long it has to be.
+        /// The length that the streak must reach.
         threshold: Duration,
     },
 }
@@ -69,18 +69,18 @@ pub enum Decision {
 #[derive(Clone, Copy, Debug)]
 struct Run {
     healthy: bool,
-    /// `None`: longer than anybody remembers.
+    /// The start of the streak. `None` means that it is older than any threshold.
     since: Option<Duration>,
 }
 
-/// The memory. Times are since any fixed moment.
+/// The debounce state of one cluster. Times are offsets from an arbitrary fixed instant.
 #[derive(Clone, Debug, Default)]
 pub struct Debounce {
     run: Option<Run>,
 }
 
 impl Debounce {
-    /// What a restart knows: the published condition and how long it has been that.
+    /// Restores the state after a restart from the published status and its age, `for_`.
     pub fn resume(published: Option<Published>, for_: Duration, now: Duration) -> Self {
         let run = |healthy| Run {
             healthy,
@@ -95,7 +95,7 @@ impl Debounce {
         }
     }
 
-    /// Takes an observation.
+    /// Records an observation and decides whether to publish it.
     pub fn observe(
         &mut self,
         observation: &Observation,
@@ -172,7 +172,7 @@ mod tests {
                 hold,
             ),
             (
-                "was False, is well now",
+                "was False, is healthy now",
                 Some(Published::False),
                 600,
                 true,
@@ -186,14 +186,14 @@ mod tests {
                 Decision::Publish,
             ),
             (
-                "cut off, is well",
+                "was disconnected, is healthy",
                 Some(Published::Unknown),
                 600,
                 true,
                 Decision::Publish,
             ),
             (
-                "cut off, fails",
+                "was disconnected, fails",
                 Some(Published::Unknown),
                 600,
                 false,
@@ -228,7 +228,7 @@ mod tests {
     }
 
     proptest! {
-        /// What contradicts a standing True or False is published only after it held for the threshold.
+        /// An observation that contradicts a published True or False is published only after it has lasted for the threshold.
         #[test]
         fn nothing_shorter_than_the_threshold_is_published(
             probes in prop::collection::vec(any::<bool>(), 1..60),

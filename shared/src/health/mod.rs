@@ -1,7 +1,7 @@
-//! How an API server is, as whoever probes it judges: the agent in a member, the control plane for a cluster in push mode.
+//! Health checking of a member's API server. The agent uses it in pull mode, and the control plane in push mode.
 //!
-//! - [`probe`]: what the answer of its health endpoint means
-//! - [`debounce`]: when a change counts
+//! - [`probe`] interprets the response of the health endpoint.
+//! - [`debounce`] decides when a change is published.
 
 pub mod debounce;
 pub mod probe;
@@ -15,8 +15,8 @@ pub use self::{
 };
 use crate::{condition, well_known::READY};
 
-/// The Ready condition after an observation. While a change is held back, the published one stays and its message
-/// tells of the change.
+/// Returns the Ready condition for an observation. While a change is being debounced, the published status and reason stay,
+/// and the message describes the pending change.
 pub fn ready(
     observation: &Observation,
     decision: Decision,
@@ -37,8 +37,8 @@ pub fn ready(
     };
     let held = format!("{} of {}s", held.as_secs(), threshold.as_secs());
     let message = match observation.trouble() {
-        None => format!("{held} healthy again"),
-        Some(why) => format!("{held} unhealthy: {why}"),
+        None => format!("healthy again for {held}"),
+        Some(why) => format!("unhealthy for {held}: {why}"),
     };
     let (status, reason) = match published {
         Some(published) => (published.status.as_str(), published.reason.as_str()),
@@ -70,13 +70,13 @@ mod tests {
             (held.status.as_str(), held.reason.as_str()),
             ("True", "ClusterReady")
         );
-        assert_eq!(held.message, "3 of 30s unhealthy: connection refused");
+        assert_eq!(held.message, "unhealthy for 3 of 30s: connection refused");
         let fallen = ready(&failing, Decision::Publish, Some(&standing), at(3));
         let back = ready(&Observation::Healthy, hold, Some(&fallen), at(9));
         assert_eq!(
             (back.status.as_str(), back.reason.as_str()),
             ("False", "ClusterNotReachable")
         );
-        assert_eq!(back.message, "3 of 30s healthy again");
+        assert_eq!(back.message, "healthy again for 3 of 30s");
     }
 }

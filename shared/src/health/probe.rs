@@ -1,50 +1,50 @@
-//! What the answer of an API server's health endpoint means.
+//! Interprets the response of an API server's health endpoint.
 
 use crate::well_known::{
     REASON_CLUSTER_NOT_REACHABLE, REASON_CLUSTER_NOT_READY, REASON_CLUSTER_READY,
 };
 
-/// Most of an unhappy answer that is worth reading, in bytes.
+/// The maximum number of bytes to read from the body of a failed probe.
 pub const LONGEST_ANSWER: usize = 64 * 1024;
-/// Where an API server says how it is.
+/// The path of the API server's readiness endpoint.
 pub const HEALTH: &str = "/readyz";
-/// Where an older one does, which has no [`HEALTH`].
+/// The path to probe on older API servers that have no `/readyz`.
 pub const FALLBACK: &str = "/healthz";
-/// Most failing checks that a message names.
+/// The maximum number of failing checks that a message lists.
 const MOST_CHECKS: usize = 5;
 
-/// What came of asking.
+/// The raw result of a probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// An HTTP answer.
+    /// An HTTP response.
     Status {
-        /// Its status code.
+        /// The status code.
         code: u16,
-        /// The beginning of its body; empty when the code is 200.
+        /// The start of the body. It is empty if the code is 200.
         body: String,
     },
-    /// None: why not.
+    /// No response, with the transport error.
     Nothing(String),
 }
 
-/// What a probe says of the member.
+/// The health of a member according to one probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Observation {
-    /// It answers, and is well.
+    /// The API server reports that it is healthy.
     Healthy,
-    /// It answers, and says that it is not well.
+    /// The API server responds and reports that it is unhealthy.
     Unhealthy(String),
-    /// It does not answer us.
+    /// The API server does not respond, or rejects the probe with 401 or 403.
     Unreachable(String),
 }
 
 impl Observation {
-    /// Whether it is well.
+    /// Returns whether the member is healthy.
     pub fn is_healthy(&self) -> bool {
         *self == Self::Healthy
     }
 
-    /// The reason of the Ready condition.
+    /// Returns the reason for the Ready condition.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::Healthy => REASON_CLUSTER_READY,
@@ -53,7 +53,7 @@ impl Observation {
         }
     }
 
-    /// The message of the Ready condition.
+    /// Returns the message for the Ready condition.
     pub fn message(&self) -> String {
         match self {
             Self::Healthy => "cluster is healthy and ready to accept workloads".to_owned(),
@@ -64,7 +64,7 @@ impl Observation {
         }
     }
 
-    /// What is wrong, if anything.
+    /// Returns the error, unless the member is healthy.
     pub fn trouble(&self) -> Option<&str> {
         match self {
             Self::Healthy => None,
@@ -73,28 +73,28 @@ impl Observation {
     }
 }
 
-/// Whether the older health endpoint is to be asked too.
+/// Returns whether the probe must be repeated on `/healthz`.
 pub fn wants_fallback(answer: &Answer) -> bool {
     matches!(answer, Answer::Status { code: 404, .. })
 }
 
-/// The table of the design: 200 is well; no answer to us, and an answer that does not let us in, is out of reach;
-/// everything else is not well.
+/// Classifies a probe response. 200 is healthy. No response, 401 and 403 are unreachable. Every other status code is
+/// unhealthy.
 pub fn verdict(answer: &Answer) -> Observation {
     match answer {
         Answer::Nothing(why) => Observation::Unreachable(why.clone()),
         Answer::Status { code: 200, .. } => Observation::Healthy,
-        Answer::Status { code: 401, .. } => {
-            Observation::Unreachable("the member refuses the credentials (401)".to_owned())
-        }
+        Answer::Status { code: 401, .. } => Observation::Unreachable(
+            "the member's API server rejected the credentials (401)".to_owned(),
+        ),
         Answer::Status { code: 403, .. } => Observation::Unreachable(
-            "the member does not let us ask for its health (403)".to_owned(),
+            "the credentials may not read the member's health endpoint (403)".to_owned(),
         ),
         Answer::Status { code, body } => Observation::Unhealthy(unhappy(*code, body)),
     }
 }
 
-/// `[-]etcd failed: reason withheld` is how the endpoint names a check that fails.
+/// Describes a failed probe with its failing checks, which the body lists as `[-]etcd failed: reason withheld`.
 fn unhappy(code: u16, body: &str) -> String {
     let failing: Vec<_> = body
         .lines()
@@ -124,7 +124,7 @@ mod tests {
             body: body.to_owned(),
         };
         let table = [
-            ("well", status(200, "ok"), "ClusterReady", ""),
+            ("healthy", status(200, "ok"), "ClusterReady", ""),
             (
                 "a 2xx that is not 200",
                 status(204, ""),

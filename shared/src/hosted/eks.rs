@@ -1,133 +1,133 @@
-//! EKS: Rancher's `EKSClusterConfigSpec`, and what current clouds have beside it.
+//! The EKS config: the fields of Rancher's `EKSClusterConfigSpec`, plus newer EKS settings.
 
 use std::collections::BTreeMap;
 
 use super::table::{ACCESS, FIXED, IDENTITY, Owner, call, config};
 
-/// The tag by which the cluster autoscaler finds the groups that it scales.
+/// The tag by which the cluster autoscaler discovers the node groups that it scales.
 pub const AUTOSCALED: &str = "k8s.io/cluster-autoscaler/enabled";
-/// Where it is in a group.
+/// The location of that tag in a node group's config.
 const AUTOSCALER: Owner = Owner::Item("/tags/k8s.io~1cluster-autoscaler~1enabled");
 
 config! {
-    /// What is wanted of an EKS cluster.
+    /// The desired configuration of an EKS cluster. Fields that are unset or null are not managed.
     plain struct EksConfig {
-        /// `namespace:name` of a Secret; absent or empty: the identity of the control plane's surroundings.
+        /// The Secret with AWS credentials, as `namespace:name`. If empty, the control plane's own identity is used.
         amazon_credential_secret "amazonCredentialSecret": String = ACCESS;
-        /// The cluster's name in EKS.
+        /// The name of the cluster in EKS. Immutable.
         display_name "displayName": String = IDENTITY;
-        /// `eu-west-1`.
+        /// The AWS region, such as `eu-west-1`. Immutable.
         region "region": String = IDENTITY;
-        /// It was there before; it is never deleted from here.
+        /// If true, an existing cluster is imported instead of created. An imported cluster is never deleted.
         imported "imported": bool = IDENTITY;
-        /// `ipv4` or `ipv6`.
+        /// The IP family of pods and Services: `ipv4` or `ipv6`. Immutable.
         ip_family "ipFamily": String = FIXED.words(&["ipv4", "ipv6"]);
-        /// `1.34`.
+        /// The Kubernetes version of the control plane, such as `1.34`. It cannot be downgraded.
         kubernetes_version "kubernetesVersion": String = call("version").version();
-        /// The cluster's tags.
+        /// The AWS tags of the cluster.
         tags "tags": BTreeMap<String, String> = call("tags");
-        /// Secrets are encrypted with a key of KMS.
+        /// Whether Secrets are encrypted with the KMS key in `kmsKey`. Immutable.
         secrets_encryption "secretsEncryption": bool = FIXED;
-        /// The ARN of that key; empty without one.
+        /// The ARN of the KMS key that encrypts Secrets. Immutable.
         kms_key "kmsKey": String = FIXED;
-        /// The API server can be reached from the internet.
+        /// Whether the API server's public endpoint is enabled.
         public_access "publicAccess": bool = call("endpointAccess").group("endpointAccess");
-        /// The API server can be reached from its VPC.
+        /// Whether the API server's private endpoint in the VPC is enabled.
         private_access "privateAccess": bool = call("endpointAccess").group("endpointAccess");
-        /// CIDR blocks that reach the public end point. Empty is the same as any.
+        /// The CIDR blocks that may access the public endpoint. An empty list allows all addresses.
         public_access_sources "publicAccessSources": Vec<String> = call("publicAccessSources").any_is_empty();
-        /// The add-on `aws-ebs-csi-driver` is installed.
+        /// Whether the `aws-ebs-csi-driver` add-on is installed.
         ebs_csi_driver "ebsCSIDriver": bool = call("ebsCSIDriver");
-        /// Logs of the control plane that are kept.
+        /// The control plane logs to enable: `api`, `audit`, `authenticator`, `controllerManager` and `scheduler`.
         logging_types "loggingTypes": Vec<String> =
             call("logging").words(&["api", "audit", "authenticator", "controllerManager", "scheduler"]);
-        /// Subnets of the control plane.
+        /// The IDs of the control plane's subnets. Immutable.
         subnets "subnets": Vec<String> = FIXED;
-        /// Security groups of the control plane.
+        /// The IDs of the control plane's security groups. Immutable.
         security_groups "securityGroups": Vec<String> = FIXED;
-        /// The name of the role that the control plane acts as.
+        /// The IAM role that the EKS control plane assumes. Immutable.
         service_role "serviceRole": String = FIXED;
-        /// `STANDARD` or `EXTENDED` support of old versions.
+        /// The support policy for old Kubernetes versions: `STANDARD` or `EXTENDED`.
         support_type "supportType": String = call("upgradePolicy").words(&["STANDARD", "EXTENDED"]);
-        /// Managed node groups.
+        /// The managed node groups of the cluster.
         node_groups "nodeGroups": Vec<NodeGroup> = call("nodeGroups");
     }
 
-    /// A managed node group.
+    /// An EKS managed node group.
     keyed "nodegroupName" struct NodeGroup {
-        /// Its name.
+        /// The name of the node group.
         nodegroup_name "nodegroupName": String = IDENTITY;
-        /// The Kubernetes version of its nodes.
+        /// The Kubernetes version of the nodes. It cannot be newer than the control plane's, or be downgraded.
         version "version": String = call("poolVersion").version();
-        /// Nodes wanted; the cloud's own while the group is tagged `k8s.io/cluster-autoscaler/enabled`.
+        /// The desired number of nodes. It is not pushed while the group is tagged `k8s.io/cluster-autoscaler/enabled`.
         desired_size "desiredSize": i64 = call("scaling").unless(&[AUTOSCALER]);
-        /// Nodes at least.
+        /// The minimum number of nodes.
         min_size "minSize": i64 = call("scaling");
-        /// Nodes at most.
+        /// The maximum number of nodes.
         max_size "maxSize": i64 = call("scaling");
-        /// Labels of its nodes.
+        /// The Kubernetes labels of the nodes.
         labels "labels": BTreeMap<String, String> = call("labels");
-        /// Taints of its nodes.
+        /// The Kubernetes taints of the nodes.
         taints "taints": Vec<EksTaint> = call("taints");
-        /// Tags of the group.
+        /// The AWS tags of the node group.
         tags "tags": BTreeMap<String, String> = call("poolTags");
-        /// Subnets of its nodes.
+        /// The IDs of the nodes' subnets. Immutable.
         subnets "subnets": Vec<String> = FIXED;
-        /// The ARN of the role of its nodes.
+        /// The ARN of the nodes' IAM role. Immutable.
         node_role "nodeRole": String = FIXED;
-        /// GiB of the root disk.
+        /// The size of the root disk in GiB. A change replaces the nodes.
         disk_size "diskSize": i64 = call("launchTemplate");
-        /// The instance type, when it is not a spot group; empty: EKS' choice.
+        /// The EC2 instance type of on-demand nodes. If empty, EKS chooses. A change replaces the nodes.
         instance_type "instanceType": String = call("launchTemplate").left_when_empty();
-        /// An AMI.
+        /// The ID of a custom AMI. A change replaces the nodes.
         image_id "imageId": String = call("launchTemplate");
-        /// A key pair for SSH.
+        /// The name of the EC2 key pair for SSH access. A change replaces the nodes.
         ec2_ssh_key "ec2SshKey": String = call("launchTemplate");
-        /// What instances run at their start: a MIME multi-part.
+        /// The EC2 user data as plain text, in MIME multi-part format unless `imageId` is set. A change replaces the nodes.
         user_data "userData": String = call("launchTemplate");
-        /// Tags of its instances and of their volumes.
+        /// The AWS tags of the instances and their volumes. A change replaces the nodes.
         resource_tags "resourceTags": BTreeMap<String, String> = call("launchTemplate");
-        /// An AMI for GPUs.
+        /// Whether the nodes use an AMI with GPU support. Immutable.
         gpu "gpu": bool = FIXED.group("amiType");
-        /// An AMI for ARM.
+        /// Whether the nodes use an AMI for ARM processors. Immutable.
         arm "arm": bool = FIXED.group("amiType");
-        /// Spot instances.
+        /// Whether the nodes are Spot Instances. Immutable.
         request_spot_instances "requestSpotInstances": bool = FIXED;
-        /// Their types.
+        /// The EC2 instance types of Spot Instances. Immutable.
         spot_instance_types "spotInstanceTypes": Vec<String> = FIXED;
-        /// A launch template of one's own, which then says what machines there are.
+        /// Your own EC2 launch template, which defines the instances instead of the template that Evenkeel manages.
         launch_template "launchTemplate": LaunchTemplate = call("poolVersion").named_by(&["id", "name"]);
-        /// How many nodes may be away during an update.
+        /// How many nodes may be unavailable during an update. Set only one of the two fields.
         update_config "updateConfig": UpdateConfig = call("updateConfig").left_when_empty();
-        /// Sick nodes are repaired.
+        /// Whether EKS repairs unhealthy nodes automatically.
         node_repair "nodeRepair": bool = call("nodeRepair");
     }
 
-    /// Which version of which launch template.
+    /// A reference to one version of an EC2 launch template.
     whole struct LaunchTemplate {
-        /// `lt-…`
+        /// The ID of the launch template (`lt-…`). Set this or `name`.
         id "id": String = call("poolVersion");
-        /// Its name.
+        /// The name of the launch template. Set this or `id`.
         name "name": String = call("poolVersion");
-        /// Its version.
+        /// The version of the launch template.
         version "version": i64 = call("poolVersion");
     }
 
-    /// One of the two is given.
+    /// How many nodes may be unavailable during an update. Set only one of the two fields.
     whole struct UpdateConfig {
-        /// Nodes.
+        /// The maximum number of unavailable nodes.
         max_unavailable "maxUnavailable": i64 = call("updateConfig");
-        /// Per cent of the nodes.
+        /// The maximum percentage of unavailable nodes.
         max_unavailable_percentage "maxUnavailablePercentage": i64 = call("updateConfig");
     }
 
-    /// A taint, in EKS' words.
+    /// A node taint in the format of the EKS API.
     element struct EksTaint {
-        /// The key.
+        /// The key of the taint.
         key "key": String = call("taints").required();
-        /// The value.
+        /// The value of the taint.
         value "value": String = call("taints");
-        /// `NO_SCHEDULE`, `NO_EXECUTE`, `PREFER_NO_SCHEDULE`.
+        /// The effect of the taint: `NO_SCHEDULE`, `NO_EXECUTE` or `PREFER_NO_SCHEDULE`.
         effect "effect": String =
             call("taints").required().words(&["NO_SCHEDULE", "NO_EXECUTE", "PREFER_NO_SCHEDULE"]);
     }

@@ -1,236 +1,236 @@
-//! GKE: Rancher's `GKEClusterConfigSpec`, and what current clouds have beside it.
+//! The GKE config: the fields of Rancher's `GKEClusterConfigSpec`, plus newer GKE settings.
 
 use std::collections::BTreeMap;
 
 use super::table::{ACCESS, FIXED, Field, IDENTITY, Owner, call, config};
 
-/// One of the two places must be given.
+/// An identity field that is optional, because either `region` or `zone` is set.
 const PLACE: Field = Field {
     required: false,
     ..IDENTITY
 };
 
-/// The logs of Kubernetes' own service, which an empty field asks for.
+/// The logging service that an empty `loggingService` selects.
 pub const OWN_LOGS: &str = "logging.googleapis.com/kubernetes";
-/// The metrics of the same.
+/// The monitoring service that an empty `monitoringService` selects.
 pub const OWN_METRICS: &str = "monitoring.googleapis.com/kubernetes";
 
 config! {
-    /// What is wanted of a GKE cluster.
+    /// The desired configuration of a GKE cluster. Fields that are unset or null are not managed.
     plain struct GkeConfig {
-        /// `europe-west1`; this or the zone.
+        /// The region of a regional cluster, such as `europe-west1`. Set this or `zone`. Immutable.
         region "region": String = PLACE;
-        /// `europe-west1-b`; this or the region.
+        /// The zone of a zonal cluster, such as `europe-west1-b`. Set this or `region`. Immutable.
         zone "zone": String = PLACE;
-        /// It was there before; it is never deleted from here.
+        /// If true, an existing cluster is imported instead of created. An imported cluster is never deleted.
         imported "imported": bool = IDENTITY;
-        /// The project that holds it.
+        /// The ID of the cluster's Google Cloud project. Immutable.
         project_id "projectID": String = IDENTITY;
-        /// The cluster's name in GKE.
+        /// The name of the cluster in GKE. Immutable.
         cluster_name "clusterName": String = IDENTITY;
-        /// `namespace:name` of a Secret; absent or empty: the identity of the control plane's surroundings.
+        /// The Secret with Google credentials, as `namespace:name`. If empty, the control plane's own identity is used.
         google_credential_secret "googleCredentialSecret": String = ACCESS;
-        /// Words about it.
+        /// A description of the cluster. Immutable.
         description "description": String = FIXED.unreported();
-        /// A key for what is stored.
+        /// The customer-managed Cloud KMS key that encrypts data at rest. Immutable.
         customer_managed_encryption_key "customerManagedEncryptionKey": EncryptionKey = FIXED.unreported();
-        /// The cluster's labels.
+        /// The Google Cloud resource labels of the cluster.
         labels "labels": BTreeMap<String, String> = call("labels");
-        /// Alpha features are on.
+        /// Whether Kubernetes alpha features are enabled. Immutable.
         enable_kubernetes_alpha "enableKubernetesAlpha": bool = FIXED;
-        /// Add-ons.
+        /// The GKE add-ons to enable or disable.
         cluster_addons "clusterAddons": ClusterAddons = call("addons");
-        /// Addresses of pods.
+        /// The CIDR block for pod IP addresses. Immutable.
         cluster_ipv4_cidr "clusterIpv4Cidr": String = FIXED;
-        /// The control plane's version.
+        /// The Kubernetes version of the control plane. It cannot be downgraded. GKE manages it on a release channel.
         kubernetes_version "kubernetesVersion": String =
             call("version").version().unless(&[Owner::Cluster("/releaseChannel")]);
-        /// Where logs go; empty: Kubernetes' own service.
+        /// The service that receives logs, or `none`. An empty value means `logging.googleapis.com/kubernetes`.
         logging_service "loggingService": String =
             call("observability").group("observability").empty_means(OWN_LOGS);
-        /// Where metrics go; empty: Kubernetes' own service.
+        /// The service that receives metrics, or `none`. An empty value means `monitoring.googleapis.com/kubernetes`.
         monitoring_service "monitoringService": String =
             call("observability").group("observability").empty_means(OWN_METRICS);
-        /// Node pools.
+        /// The node pools of the cluster.
         node_pools "nodePools": Vec<GkeNodePool> = call("nodePools");
-        /// The network.
+        /// The VPC network of the cluster. Immutable.
         network "network": String = FIXED;
-        /// Its subnetwork.
+        /// The subnetwork of the cluster. Immutable.
         subnetwork "subnetwork": String = FIXED;
-        /// Network policies are enforced.
+        /// Whether NetworkPolicies are enforced. This requires `clusterAddons.networkPolicyConfig`.
         network_policy_enabled "networkPolicyEnabled": bool = call("networkPolicy");
-        /// A private cluster.
+        /// The settings of a private cluster. Immutable.
         private_cluster_config "privateClusterConfig": PrivateClusterConfig = FIXED;
-        /// Addresses of pods and services.
+        /// How IP addresses are allocated to pods and Services. Immutable.
         ip_allocation_policy "ipAllocationPolicy": IpAllocationPolicy = FIXED;
-        /// Who reaches the API server.
+        /// The networks that may access the API server.
         master_authorized_networks "masterAuthorizedNetworks": MasterAuthorizedNetworks = call("authorizedNetworks");
-        /// Zones of the nodes; empty: GKE's choice.
+        /// The zones of the nodes. If empty, GKE chooses.
         locations "locations": Vec<String> = call("locations").left_when_empty();
-        /// `03:00`: when the daily window begins; empty: none.
+        /// The start time of the daily maintenance window, such as `03:00`. If empty, there is no window.
         maintenance_window "maintenanceWindow": String = call("maintenance");
-        /// An Autopilot cluster.
+        /// The Autopilot settings. Immutable.
         autopilot_config "autopilotConfig": AutopilotConfig = FIXED;
-        /// `UNSPECIFIED`, `RAPID`, `REGULAR`, `STABLE`, `EXTENDED`.
+        /// The release channel: `UNSPECIFIED`, `RAPID`, `REGULAR`, `STABLE` or `EXTENDED`.
         release_channel "releaseChannel": String =
             call("releaseChannel").words(&["UNSPECIFIED", "RAPID", "REGULAR", "STABLE", "EXTENDED"]);
     }
 
-    /// A key of Cloud KMS.
+    /// A reference to a Cloud KMS key.
     whole struct EncryptionKey {
-        /// Its name.
+        /// The name of the key.
         key_name "keyName": String = FIXED;
-        /// Its ring.
+        /// The name of the key ring.
         ring_name "ringName": String = FIXED;
     }
 
-    /// Each is on or off.
+    /// The GKE add-ons to enable or disable.
     plain struct ClusterAddons {
-        /// Load balancing for HTTP.
+        /// Whether the HTTP load balancing add-on is enabled.
         http_load_balancing "httpLoadBalancing": bool = call("addons");
-        /// Scaling of pods.
+        /// Whether the horizontal pod autoscaling add-on is enabled.
         horizontal_pod_autoscaling "horizontalPodAutoscaling": bool = call("addons");
-        /// The controller of network policies.
+        /// Whether the network policy add-on is enabled.
         network_policy_config "networkPolicyConfig": bool = call("addons");
     }
 
-    /// What is private.
+    /// The settings of a private cluster.
     plain struct PrivateClusterConfig {
-        /// The API server has no public address.
+        /// If true, the API server has no public IP address.
         enable_private_endpoint "enablePrivateEndpoint": bool = FIXED;
-        /// The nodes have none.
+        /// If true, the nodes have no public IP addresses.
         enable_private_nodes "enablePrivateNodes": bool = FIXED;
-        /// Addresses of the control plane.
+        /// The CIDR block of the control plane.
         master_ipv4_cidr_block "masterIpv4CidrBlock": String = FIXED;
     }
 
-    /// Where addresses come from.
+    /// How IP addresses are allocated in the cluster.
     plain struct IpAllocationPolicy {
-        /// Of pods.
+        /// The CIDR block for pod IP addresses.
         cluster_ipv4_cidr_block "clusterIpv4CidrBlock": String = FIXED;
-        /// The secondary range of pods.
+        /// The name of the subnetwork's secondary range for pods.
         cluster_secondary_range_name "clusterSecondaryRangeName": String = FIXED;
-        /// A subnetwork is made.
+        /// Whether GKE creates a subnetwork for the cluster.
         create_subnetwork "createSubnetwork": bool = FIXED;
-        /// Of nodes.
+        /// The CIDR block for node IP addresses.
         node_ipv4_cidr_block "nodeIpv4CidrBlock": String = FIXED;
-        /// Of services.
+        /// The CIDR block for Service IP addresses.
         services_ipv4_cidr_block "servicesIpv4CidrBlock": String = FIXED;
-        /// The secondary range of services.
+        /// The name of the subnetwork's secondary range for Services.
         services_secondary_range_name "servicesSecondaryRangeName": String = FIXED;
-        /// The subnetwork that is made.
+        /// The name of the subnetwork that `createSubnetwork` creates.
         subnetwork_name "subnetworkName": String = FIXED;
-        /// Pods have addresses of the VPC.
+        /// Whether the cluster is VPC-native, so that pods get alias IP addresses.
         use_ip_aliases "useIpAliases": bool = FIXED;
     }
 
-    /// Who reaches the API server.
+    /// The networks that may access the API server.
     plain struct MasterAuthorizedNetworks {
-        /// Only those listed do.
+        /// If true, only the networks in `cidrBlocks` may access the API server.
         enabled "enabled": bool = call("authorizedNetworks");
-        /// Those.
+        /// The authorized networks.
         cidr_blocks "cidrBlocks": Vec<CidrBlock> = call("authorizedNetworks");
     }
 
-    /// One block of addresses.
+    /// An authorized network.
     keyed "cidrBlock" struct CidrBlock {
-        /// `203.0.113.0/24`.
+        /// The network in CIDR notation, such as `203.0.113.0/24`.
         cidr_block "cidrBlock": String = IDENTITY;
-        /// What people call it.
+        /// A human-readable name for the network.
         display_name "displayName": String = call("authorizedNetworks");
     }
 
-    /// Whether it is one.
+    /// The Autopilot settings.
     plain struct AutopilotConfig {
-        /// It is.
+        /// Whether the cluster runs in Autopilot mode.
         enabled "enabled": bool = FIXED;
     }
 
-    /// A node pool.
+    /// A GKE node pool.
     keyed "name" struct GkeNodePool {
-        /// Its name.
+        /// The name of the node pool.
         name "name": String = IDENTITY;
-        /// The version of its nodes.
+        /// The Kubernetes version of the nodes. GKE manages it with `management.autoUpgrade` or on a release channel.
         version "version": String = call("poolVersion").version()
             .unless(&[Owner::Item("/management/autoUpgrade"), Owner::Cluster("/releaseChannel")]);
-        /// Nodes in each zone.
+        /// The number of nodes per zone. GKE manages it while `autoscaling.enabled` is true.
         initial_node_count "initialNodeCount": i64 = call("poolSize").unless(&[Owner::Item("/autoscaling/enabled")]);
-        /// Pods on a node at most.
+        /// The maximum number of pods per node. Immutable.
         max_pods_constraint "maxPodsConstraint": i64 = FIXED;
-        /// How it scales itself.
+        /// The autoscaling settings of the node pool.
         autoscaling "autoscaling": GkeAutoscaling = call("poolAutoscaling");
-        /// What Google does by itself.
+        /// The automatic repair and upgrade settings of the node pool.
         management "management": GkeManagement = call("poolManagement");
-        /// Its machines.
+        /// The configuration of the nodes.
         config "config": GkeNodeConfig = call("poolConfig");
-        /// Zones of its nodes; empty: those of the cluster.
+        /// The zones of the nodes. If empty, the cluster's zones are used.
         locations "locations": Vec<String> = call("poolLocations").left_when_empty();
-        /// How many nodes may be away or too many during an upgrade.
+        /// How many nodes may be added or unavailable during an upgrade.
         upgrade_settings "upgradeSettings": GkeUpgradeSettings = call("poolUpgradeSettings");
     }
 
-    /// How a pool scales itself.
+    /// The autoscaling settings of a node pool.
     plain struct GkeAutoscaling {
-        /// It does.
+        /// Whether the cluster autoscaler manages the size of the node pool.
         enabled "enabled": bool = call("poolAutoscaling").group("autoscaling");
-        /// Nodes in each zone at least.
+        /// The minimum number of nodes per zone.
         min_node_count "minNodeCount": i64 = call("poolAutoscaling").group("autoscaling");
-        /// Nodes in each zone at most.
+        /// The maximum number of nodes per zone.
         max_node_count "maxNodeCount": i64 = call("poolAutoscaling").group("autoscaling");
     }
 
-    /// What Google does with a pool by itself.
+    /// The automatic repair and upgrade settings of a node pool.
     plain struct GkeManagement {
-        /// Repairs nodes.
+        /// Whether GKE repairs unhealthy nodes automatically.
         auto_repair "autoRepair": bool = call("poolManagement").group("management");
-        /// Upgrades nodes.
+        /// Whether GKE upgrades the nodes automatically.
         auto_upgrade "autoUpgrade": bool = call("poolManagement").group("management");
     }
 
-    /// How many nodes may be away or too many during an upgrade.
+    /// How many nodes may be added or unavailable during an upgrade.
     plain struct GkeUpgradeSettings {
-        /// Too many.
+        /// The maximum number of extra nodes.
         max_surge "maxSurge": i64 = call("poolUpgradeSettings").group("upgradeSettings");
-        /// Away.
+        /// The maximum number of unavailable nodes.
         max_unavailable "maxUnavailable": i64 = call("poolUpgradeSettings").group("upgradeSettings");
     }
 
-    /// The machines of a pool.
+    /// The configuration of the nodes in a pool.
     plain struct GkeNodeConfig {
-        /// A key for the boot disk.
+        /// The Cloud KMS key that encrypts the boot disk. Immutable.
         boot_disk_kms_key "bootDiskKmsKey": String = FIXED;
-        /// GiB of the boot disk.
+        /// The size of the boot disk in GiB. Immutable.
         disk_size_gb "diskSizeGb": i64 = FIXED;
-        /// `pd-balanced`, …
+        /// The type of the boot disk, such as `pd-balanced`. Immutable.
         disk_type "diskType": String = FIXED;
-        /// `COS_CONTAINERD`, …; empty: GKE's choice.
+        /// The node image type, such as `COS_CONTAINERD`. If empty, GKE chooses.
         image_type "imageType": String = call("poolVersion").any_case().left_when_empty();
-        /// Labels of its nodes.
+        /// The Kubernetes labels of the nodes.
         labels "labels": BTreeMap<String, String> = call("poolConfig");
-        /// Local SSDs of a node.
+        /// The number of local SSDs per node. Immutable.
         local_ssd_count "localSsdCount": i64 = FIXED;
-        /// `e2-standard-4`.
+        /// The Compute Engine machine type, such as `e2-standard-4`. Immutable.
         machine_type "machineType": String = FIXED;
-        /// What its nodes may ask of Google.
+        /// The OAuth scopes for the Google APIs that the nodes may call. Immutable.
         oauth_scopes "oauthScopes": Vec<String> = FIXED;
-        /// Nodes may go at any time.
+        /// Whether the nodes are preemptible VMs. Immutable.
         preemptible "preemptible": bool = FIXED;
-        /// Network tags.
+        /// The network tags of the nodes.
         tags "tags": Vec<String> = call("poolConfig");
-        /// Taints of its nodes.
+        /// The Kubernetes taints of the nodes.
         taints "taints": Vec<GkeTaint> = call("poolConfig");
-        /// Who its nodes are.
+        /// The Google Cloud service account of the nodes. Immutable.
         service_account "serviceAccount": String = FIXED;
     }
 
-    /// A taint, in GKE's words.
+    /// A node taint in the format of the GKE API.
     element struct GkeTaint {
-        /// `NO_SCHEDULE`, `PREFER_NO_SCHEDULE`, `NO_EXECUTE`.
+        /// The effect of the taint: `NO_SCHEDULE`, `PREFER_NO_SCHEDULE` or `NO_EXECUTE`.
         effect "effect": String =
             call("poolConfig").required().words(&["NO_SCHEDULE", "PREFER_NO_SCHEDULE", "NO_EXECUTE"]);
-        /// The key.
+        /// The key of the taint.
         key "key": String = call("poolConfig").required();
-        /// The value.
+        /// The value of the taint.
         value "value": String = call("poolConfig");
     }
 }

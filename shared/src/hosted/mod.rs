@@ -1,8 +1,8 @@
-//! `hosted.evenkeel.io/v1alpha1` HostedCluster: a cluster that lives in AKS, EKS or GKE, and how far it and its config
-//! are in step.
+//! HostedCluster (`hosted.evenkeel.io/v1alpha1`): the configuration of a cluster in AKS, EKS or GKE, and the state of its
+//! two-way sync with the cloud.
 //!
-//! The configs carry the names of Rancher's, so that people's YAML carries over. A field that is absent or null is not
-//! managed; anything else is, empty values included.
+//! The configs use Rancher's field names, so that existing manifests can be reused. A field that is absent or null is not
+//! managed. Every other value is managed, including an empty one.
 
 pub mod aks;
 pub mod eks;
@@ -19,178 +19,178 @@ use crate::wire::{object, wire, words};
 
 /// The API group.
 pub const GROUP: &str = "hosted.evenkeel.io";
-/// The version.
+/// The API version.
 pub const VERSION: &str = "v1alpha1";
-/// Holds a HostedCluster until its cluster upstream is gone or let go.
+/// The finalizer that keeps a HostedCluster until its cluster in the cloud is deleted or released.
 pub const FINALIZER: &str = "hosted.evenkeel.io/upstream";
-/// An annotation: any change of its value asks for a refresh at once.
+/// The annotation that triggers an immediate refresh whenever its value changes.
 pub const REFRESH: &str = "hosted.evenkeel.io/refresh";
-/// An annotation of the Cluster of the same name: the cloud that it is in (`EKS`).
+/// The annotation on the Cluster of the same name that holds the cloud provider (`EKS`).
 pub const HOSTED_PROVIDER: &str = "hosted.evenkeel.io/provider";
-/// The same: the version that its cloud reports.
+/// The annotation on the Cluster of the same name that holds the Kubernetes version that the cloud reports.
 pub const HOSTED_VERSION: &str = "hosted.evenkeel.io/version";
-/// The same: where its sync stands.
+/// The annotation on the Cluster of the same name that holds the HostedCluster's phase.
 pub const HOSTED_PHASE: &str = "hosted.evenkeel.io/phase";
-/// An annotation: `true` allows that the last pool, or all, be deleted upstream.
+/// The annotation that, with the value `true`, allows deleting the last node pool in the cloud.
 pub const ALLOW_LAST_POOL: &str = "hosted.evenkeel.io/allow-deleting-last-pool";
 
 object! {
-    /// A cluster in a cloud. It has the name of the Cluster that it describes; either may exist first.
+    /// HostedCluster syncs the configuration of an AKS, EKS or GKE cluster. It pairs with the Cluster of the same name.
     HostedCluster, "hostedclusters" in "hosted.evenkeel.io" / "v1alpha1", ClusterResourceScope, HostedClusterSpec, HostedClusterStatus
 }
 
 words! {
-    /// What happens to a leaf that both sides changed differently.
+    /// How to resolve a field that was changed to different values in the spec and in the cloud.
     pub enum ConflictPolicy {
-        /// It is left alone on both sides and shown.
+        /// Neither side is changed, and the conflict is reported.
         Hold = "Hold",
-        /// The cloud gets the config's value.
+        /// The spec's value is pushed to the cloud.
         PreferDesired = "PreferDesired",
-        /// The config gets the cloud's value.
+        /// The cloud's value is copied to the spec.
         PreferUpstream = "PreferUpstream",
     }
 
-    /// What becomes of a cluster that was created here when its HostedCluster is deleted.
+    /// What deleting a HostedCluster does to a cluster that Evenkeel created.
     pub enum DeletionPolicy {
-        /// It is deleted.
+        /// The cluster is deleted in the cloud.
         Delete = "Delete",
-        /// It is left.
+        /// The cluster keeps running.
         Retain = "Retain",
     }
 
-    /// Where the loop stands with a cluster.
+    /// The lifecycle phase of a HostedCluster.
     pub enum Phase {
-        /// It is looked at for the first time.
+        /// The cluster is being read for the first time.
         Importing = "Importing",
-        /// It is being created.
+        /// The cluster is being created.
         Creating = "Creating",
-        /// It is at rest.
+        /// The cluster exists and no operation is running.
         Active = "Active",
-        /// An operation runs, ours or another's.
+        /// An operation is running, regardless of who started it.
         Updating = "Updating",
-        /// It is being deleted.
+        /// The cluster is being deleted.
         Deleting = "Deleting",
-        /// It cannot go on by itself.
+        /// The cluster needs an operator's attention.
         Failed = "Failed",
     }
 }
 
 wire! {
-    /// What is wanted. Exactly one of the configs is present.
+    /// The desired state of a hosted cluster. Exactly one of the provider configs must be set.
     pub struct HostedClusterSpec {
-        /// In AKS.
+        /// The configuration of an AKS cluster. Set exactly one provider config. Unset fields in it are not managed.
         pub aks_config: Option<AksConfig>,
-        /// In EKS.
+        /// The configuration of an EKS cluster. Set exactly one provider config. Unset fields in it are not managed.
         pub eks_config: Option<EksConfig>,
-        /// In GKE.
+        /// The configuration of a GKE cluster. Set exactly one provider config. Unset fields in it are not managed.
         pub gke_config: Option<GkeConfig>,
-        /// Absent: `Hold`.
+        /// Which side wins a conflict: `PreferDesired` (the spec), `PreferUpstream` (the cloud) or `Hold` (neither; default).
         pub conflict_policy: Option<ConflictPolicy>,
-        /// Absent: `Delete`.
+        /// Whether deleting this object deletes the cluster: `Delete` (default) or `Retain`. Imported clusters always stay.
         pub deletion_policy: Option<DeletionPolicy>,
-        /// The agent is installed into the cluster.
+        /// If true, the Evenkeel agent is installed in the cluster once it is active, so that it joins the fleet.
         pub install_agent: bool,
     }
 
-    /// What is known.
+    /// The observed state of a hosted cluster.
     pub struct HostedClusterStatus {
-        /// Where the loop stands.
+        /// The lifecycle phase: `Importing`, `Creating`, `Active`, `Updating`, `Deleting` or `Failed`.
         pub phase: Option<Phase>,
-        /// `Synced`, `Updating`, `Conflicted`, `CredentialsValid`.
+        /// The conditions `Synced`, `Updating`, `Conflicted`, `CredentialsValid` and `AgentInstalled`.
         pub conditions: Vec<Condition>,
-        /// Of AKS.
+        /// The state of the cluster in AKS, if `aksConfig` is set.
         pub aks_status: Option<ProviderStatus>,
-        /// Of EKS.
+        /// The state of the cluster in EKS, if `eksConfig` is set.
         pub eks_status: Option<ProviderStatus>,
-        /// Of GKE.
+        /// The state of the cluster in GKE, if `gkeConfig` is set.
         pub gke_status: Option<ProviderStatus>,
-        /// The cloud's config overlaid with every managed field.
+        /// The complete configuration: the cloud's values, overlaid with every managed field of the spec.
         pub effective_spec: Option<Value>,
-        /// Paths of the managed leaves.
+        /// The paths of the fields that the spec manages.
         pub managed_fields: Vec<String>,
-        /// Leaves that differ, and are about to be pushed.
+        /// The fields that were changed in the spec and still have to be pushed to the cloud.
         pub drift: Vec<Difference>,
-        /// Leaves that differ, and are left alone.
+        /// The fields that differ and are not synced, each with a reason. Give both sides the same value to resolve one.
         pub conflicts: Vec<Difference>,
-        /// When the cloud was last seen, RFC 3339.
+        /// The time of the last read from the cloud, in RFC 3339 format. It can lag by 15 minutes if nothing changes.
         pub last_refresh_time: Option<String>,
-        /// The last value of [`REFRESH`] that was seen to.
+        /// The last value of the `hosted.evenkeel.io/refresh` annotation that the controller handled.
         pub last_refresh_request: Option<String>,
-        /// The generation that the last decision read.
+        /// The generation of the spec that the controller last processed.
         pub observed_generation: Option<i64>,
-        /// When the last edit here was first seen, RFC 3339.
+        /// The time when the controller first saw the latest edit of the spec, in RFC 3339 format.
         pub last_edit_time: Option<String>,
-        /// The token of the operation that made the cluster, written before the cloud was asked. Without it a cluster of this
-        /// name is somebody else's, unless it is imported.
+        /// The idempotency token of the request that created the cluster, stored before the request is sent. If it is unset, an
+        /// existing cluster of the same name is not changed or deleted unless `imported` is true.
         pub created: Option<String>,
-        /// Tokens of requests for the cluster that were not refused: one that was carried out late is known by its own.
+        /// The tokens of create requests that the cloud did not reject. They identify a cluster that is created late.
         pub asked: Vec<String>,
-        /// What was asked of the cloud last.
+        /// The current or most recent cloud operation.
         pub operation: Option<OperationStatus>,
-        /// What failed before that and is tried again later.
+        /// Earlier operations that failed and will be retried.
         pub failed_operations: Vec<OperationStatus>,
-        /// The agent was installed for this Cluster's id.
+        /// The `spec.id` of the Cluster for which the agent was installed.
         pub agent_installed: Option<String>,
     }
 
-    /// What is known of the cluster in its cloud.
+    /// The state of a cluster in its cloud.
     pub struct ProviderStatus {
-        /// AWS' account, Azure's subscription or Google's project that holds it.
+        /// The AWS account, Azure subscription or Google Cloud project of the cluster.
         pub account: String,
-        /// What tells it from another cluster of the same name, before or after it.
+        /// An ID that distinguishes the cluster from earlier or later clusters of the same name.
         pub instance: String,
-        /// As it is, in the shape of the config.
+        /// The configuration that the cloud reports, in the format of the provider config.
         pub upstream_spec: Option<Value>,
-        /// Per managed leaf, the value on which config and cloud last agreed. `disputed` in a pool names fields that both
-        /// sides set when they made it, and never agreed on since.
+        /// The value of each managed field when the spec and the cloud last agreed: the base of the three-way merge. In a
+        /// node pool, `disputed` lists the fields that both sides set differently when they created the pool.
         pub synced_spec: Option<Value>,
-        /// Zones in which nodes may be, by pool, where the cloud tells them apart from the config.
+        /// The zones that each pool's nodes can run in, by pool name, if the cloud reports them outside the config.
         pub pool_zones: BTreeMap<String, Vec<String>>,
     }
 
-    /// A leaf with its values; absent ones are left out.
+    /// A field that differs between the spec and the cloud. Unset values are omitted.
     pub struct Difference {
-        /// `nodeGroups[blue].labels[team]`.
+        /// The path of the field in the provider config, such as `nodeGroups[blue].labels[team]`.
         pub path: String,
-        /// In the config.
+        /// The value in the spec.
         pub desired: Option<Value>,
-        /// In the cloud.
+        /// The value in the cloud.
         pub upstream: Option<Value>,
-        /// On which they last agreed.
+        /// The value when the spec and the cloud last agreed.
         pub synced: Option<Value>,
-        /// Why.
+        /// Why the values differ, or why the field cannot be synced.
         pub reason: String,
     }
 
-    /// One call that changes the cloud. Written before the call is sent.
+    /// A cloud operation. It is recorded before its request is sent.
     pub struct OperationStatus {
-        /// Ours: a UUID, also the token by which the cloud knows a repeated request.
+        /// A UUID that identifies the operation and is sent to the cloud as the idempotency token.
         pub token: String,
-        /// The operation, as the loop reads it back.
+        /// The type and parameters of the operation, from which the controller resumes it after a restart.
         pub request: Option<Value>,
-        /// The cloud's name of it; absent until the cloud answered.
+        /// The cloud's ID for the operation. It is unset until the cloud has responded.
         pub id: Option<String>,
-        /// How it ended: `Succeeded`, `Failed`, or `Refused` when the cloud never took it; empty while that is open.
+        /// `Succeeded`, `Failed`, or `Refused` if the cloud never accepted the operation. Empty while it is in progress.
         pub outcome: String,
-        /// What it did was looked at once in the cloud; after that it says nothing about the base any more.
+        /// Whether the operation's changes have been recorded in `syncedSpec`.
         pub settled: bool,
-        /// When it was written, RFC 3339.
+        /// The time when the operation was recorded, in RFC 3339 format.
         pub started: String,
-        /// When it was seen to have succeeded, RFC 3339.
+        /// The time when the controller saw that the operation had succeeded, in RFC 3339 format.
         pub finished: Option<String>,
-        /// The cloud's words when it failed.
+        /// The cloud's error message, if the operation failed.
         pub failure: String,
-        /// How many times in a row it failed.
+        /// The number of consecutive failures of the operation.
         pub failures: i64,
-        /// Not before this, RFC 3339.
+        /// The earliest time of the next attempt, in RFC 3339 format.
         pub retry_after: Option<String>,
-        /// Since when the cloud refuses it as busy although it tells of nothing that runs, RFC 3339.
+        /// Since when the cloud has rejected the operation as busy while reporting no running operation, in RFC 3339 format.
         pub refused_since: Option<String>,
     }
 }
 
 impl HostedClusterStatus {
-    /// What is known of the cluster in this cloud.
+    /// Returns the status for this provider.
     pub const fn of(&self, provider: Provider) -> Option<&ProviderStatus> {
         match provider {
             Provider::Aks => self.aks_status.as_ref(),
@@ -199,15 +199,15 @@ impl HostedClusterStatus {
         }
     }
 
-    /// Whether a cluster that is not imported was made for this object, or may have been: a request counts from before it
-    /// was sent. One that was in step before that was recorded counts too.
+    /// Returns whether this object created the cluster or may have, since a request is recorded before it is sent. A cluster
+    /// that was synced without `status.created` being recorded also counts.
     pub fn has_made(&self, provider: Provider) -> bool {
         let synced = self.of(provider).map(|status| &status.synced_spec);
         self.created.is_some() || synced.is_some_and(Option::is_some)
     }
 }
 
-/// The clouds.
+/// A managed Kubernetes service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Provider {
     /// Azure Kubernetes Service.
@@ -219,10 +219,10 @@ pub enum Provider {
 }
 
 impl Provider {
-    /// All of them.
+    /// All providers.
     pub const ALL: [Self; 3] = [Self::Aks, Self::Eks, Self::Gke];
 
-    /// `AKS`.
+    /// Returns the display name, such as `AKS`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Aks => "AKS",
@@ -231,7 +231,7 @@ impl Provider {
         }
     }
 
-    /// The field of the spec: `aksConfig`.
+    /// Returns the name of the provider's field in the spec, such as `aksConfig`.
     pub const fn config_field(self) -> &'static str {
         match self {
             Self::Aks => "aksConfig",
@@ -240,7 +240,7 @@ impl Provider {
         }
     }
 
-    /// The field of the status: `aksStatus`.
+    /// Returns the name of the provider's field in the status, such as `aksStatus`.
     pub const fn status_field(self) -> &'static str {
         match self {
             Self::Aks => "aksStatus",
@@ -249,7 +249,7 @@ impl Provider {
         }
     }
 
-    /// The field of the config that lists pools or groups.
+    /// Returns the name of the config field that lists the node pools or node groups.
     pub const fn pools_field(self) -> &'static str {
         match self {
             Self::Eks => "nodeGroups",
@@ -257,7 +257,7 @@ impl Provider {
         }
     }
 
-    /// The field that names a pool or group.
+    /// Returns the name of the field that holds a pool's name.
     pub const fn pool_name_field(self) -> &'static str {
         match self {
             Self::Eks => "nodegroupName",
@@ -265,7 +265,7 @@ impl Provider {
         }
     }
 
-    /// The field of the config that names the Secret with the credential.
+    /// Returns the name of the config field that references the credential Secret.
     pub const fn secret_field(self) -> &'static str {
         match self {
             Self::Aks => "azureCredentialSecret",
@@ -274,7 +274,7 @@ impl Provider {
         }
     }
 
-    /// What the config's fields are.
+    /// Returns the field table of the provider's config.
     pub const fn fields(self) -> &'static [Field] {
         match self {
             Self::Aks => AksConfig::FIELDS,
@@ -283,7 +283,7 @@ impl Provider {
         }
     }
 
-    /// The one config that a spec holds; `None` when it holds none or several.
+    /// Returns the provider and config of a spec, or `None` unless the spec has exactly one config.
     pub fn of(spec: &Value) -> Option<(Self, &Value)> {
         let mut present = Self::ALL.into_iter().filter_map(|provider| {
             let config = spec.get(provider.config_field())?;
@@ -292,7 +292,7 @@ impl Provider {
         present.next().filter(|_| present.next().is_none())
     }
 
-    /// The region, zone or location of a config.
+    /// Returns the region, zone or location of a config.
     pub fn location(self, config: &Value) -> &str {
         let fields: &[&str] = match self {
             Self::Aks => &["resourceLocation"],
@@ -306,7 +306,7 @@ impl Provider {
             .unwrap_or_default()
     }
 
-    /// The field of the config that names the cluster in its cloud.
+    /// Returns the name of the config field that holds the cluster's name in the cloud.
     pub const fn name_field(self) -> &'static str {
         match self {
             Self::Eks => "displayName",
@@ -314,7 +314,7 @@ impl Provider {
         }
     }
 
-    /// The cluster's name in its cloud.
+    /// Returns the cluster's name in the cloud.
     pub fn cluster_name(self, config: &Value) -> &str {
         config[self.name_field()].as_str().unwrap_or_default()
     }

@@ -1,6 +1,6 @@
-//! What a config's fields are: the one table that validation, merge and plan of hosted clusters go by.
+//! The field table of the provider configs, which drives the validation, merge and planning of hosted clusters.
 //!
-//! A struct declared with `config!` is both the type and its rows of the table, so the two cannot drift apart.
+//! The `config!` macro generates both a struct and its rows of the table, so the two cannot diverge.
 
 use std::collections::BTreeMap;
 
@@ -9,82 +9,82 @@ use serde_json::Value;
 /// How a value is compared and merged.
 #[derive(Clone, Copy, Debug)]
 pub enum Form {
-    /// One text.
+    /// A string.
     Text,
-    /// One whole number.
+    /// An integer.
     Integer,
-    /// True or false.
+    /// A boolean.
     Boolean,
-    /// A list in which order and duplicates mean nothing; merged as one value.
+    /// A list whose order and duplicates are ignored. It is merged as one value.
     Set(&'static Form),
-    /// Texts by key; each key is a leaf.
+    /// A map of strings. Each key is merged separately.
     Map,
-    /// A struct; each of its fields is merged by itself.
+    /// A struct. Each field is merged separately.
     Struct(&'static [Field]),
-    /// A struct that only makes sense as a whole; merged as one value.
+    /// An atomic struct. It is merged as one value.
     Whole(&'static [Field]),
-    /// A list of structs, told apart by the field of this name, which is a text.
+    /// A list of structs that are identified by the string field of this name.
     Keyed(&'static str, &'static [Field]),
 }
 
-/// Part of a cluster whose value is the cloud's own while a switch upstream is on.
+/// An upstream switch, such as autoscaling, that makes the cloud manage a field while it is on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owner {
-    /// A JSON pointer in the same item (a pool's own switch).
+    /// A JSON pointer to the switch, relative to the same list item (a pool).
     Item(&'static str),
-    /// A JSON pointer in the whole upstream config.
+    /// A JSON pointer to the switch, relative to the upstream config.
     Cluster(&'static str),
 }
 
-/// What a field is to the loop.
+/// How the reconciler treats a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Use {
-    /// Tells which cluster it is: required, never changes, never merged.
+    /// The field identifies the cluster or list item. It is immutable and never merged.
     Identity,
-    /// Says how the cloud is reached: changes at will, never merged.
+    /// The field configures access to the cloud. It is mutable and never merged.
     Access,
-    /// Decided at creation; upstream it never changes again.
+    /// The field can only be set at creation.
     Fixed,
-    /// Changed by the call of this name: fields of one call go to the cloud together.
+    /// The cloud API call of this name updates the field. Fields with the same call are sent together.
     Call(&'static str),
 }
 
-/// One field of a config.
+/// One row of the field table.
 #[derive(Clone, Copy, Debug)]
 pub struct Field {
-    /// As it is written.
+    /// The JSON name.
     pub name: &'static str,
-    /// How it is compared.
+    /// How the value is compared and merged.
     pub form: Form,
-    /// What the loop does with it.
+    /// How the reconciler treats the field.
     pub usage: Use,
-    /// A value must be given.
+    /// Whether the field must be set.
     pub required: bool,
-    /// Fields of one struct with the same group are merged as one value.
+    /// The atomic group. Fields of one struct that share a group are merged as one value.
     pub group: Option<&'static str>,
-    /// A Kubernetes version, which never goes down.
+    /// Whether the field is a Kubernetes version, which cannot be downgraded.
     pub version: bool,
-    /// When the value belongs to the cloud.
+    /// The switches that make the cloud manage the field.
     pub owners: &'static [Owner],
-    /// The provider reports it. One that it does not is never adopted.
+    /// Whether the provider reports the field. An unreported field is never adopted.
     pub reported: bool,
-    /// A set of addresses in which none means any: `0.0.0.0/0`, alone or with `::/0`, is the same as nothing.
+    /// Whether an empty set of CIDR blocks allows all addresses, and so equals `0.0.0.0/0` with or without `::/0`.
     pub any_is_empty: bool,
-    /// An empty value leaves the choice to the cloud, which always has one. That is so of all that only creation decides.
+    /// Whether an empty value lets the cloud choose. Create-only fields always behave this way.
     pub is_left_when_empty: bool,
-    /// What an empty text means.
+    /// The value that an empty string stands for.
     pub empty_means: &'static str,
-    /// The cloud answers in a case of its own.
+    /// Whether values are compared case-insensitively.
     pub any_case: bool,
-    /// Members of a struct of which each names the thing: two structs are the same when one name is, and nothing that both say
-    /// differs.
+    /// The fields that can each identify the referenced object. Two structs are equal if they share one identifier and agree on
+    /// every field that both set.
     pub named_by: &'static [&'static str],
-    /// The values that are known; empty: any.
+    /// The allowed values. An empty list allows any value.
     pub words: &'static [&'static str],
 }
 
 impl Field {
-    /// A field of no name yet; `config!` fills it in.
+    /// Returns a row with default settings. `config!` fills in the name and the form.
     pub const fn of(usage: Use) -> Self {
         Self {
             name: "",
@@ -104,7 +104,7 @@ impl Field {
         }
     }
 
-    /// The same, in an atomic group.
+    /// Puts the field in an atomic group.
     #[must_use]
     pub const fn group(self, group: &'static str) -> Self {
         Self {
@@ -113,7 +113,7 @@ impl Field {
         }
     }
 
-    /// The same, as a Kubernetes version.
+    /// Marks the field as a Kubernetes version.
     #[must_use]
     pub const fn version(self) -> Self {
         Self {
@@ -122,13 +122,13 @@ impl Field {
         }
     }
 
-    /// The same, while none of these is on.
+    /// Lets the cloud manage the field while any of these switches is on.
     #[must_use]
     pub const fn unless(self, owners: &'static [Owner]) -> Self {
         Self { owners, ..self }
     }
 
-    /// The same, required.
+    /// Marks the field as required.
     #[must_use]
     pub const fn required(self) -> Self {
         Self {
@@ -137,7 +137,7 @@ impl Field {
         }
     }
 
-    /// The same, which providers do not report.
+    /// Marks the field as not reported by the provider.
     #[must_use]
     pub const fn unreported(self) -> Self {
         Self {
@@ -146,7 +146,7 @@ impl Field {
         }
     }
 
-    /// The same, with any address counting as none.
+    /// Makes `0.0.0.0/0` equal to an empty set.
     #[must_use]
     pub const fn any_is_empty(self) -> Self {
         Self {
@@ -155,7 +155,7 @@ impl Field {
         }
     }
 
-    /// The same, where an empty value leaves the choice to the cloud.
+    /// Lets the cloud choose the value if the field is empty.
     #[must_use]
     pub const fn left_when_empty(self) -> Self {
         Self {
@@ -164,7 +164,7 @@ impl Field {
         }
     }
 
-    /// The same, with an empty text for this one.
+    /// Sets the value that an empty string stands for.
     #[must_use]
     pub const fn empty_means(self, text: &'static str) -> Self {
         Self {
@@ -173,7 +173,7 @@ impl Field {
         }
     }
 
-    /// The same, in any case.
+    /// Makes comparisons case-insensitive.
     #[must_use]
     pub const fn any_case(self) -> Self {
         Self {
@@ -182,7 +182,7 @@ impl Field {
         }
     }
 
-    /// The same, named by any of these members.
+    /// Sets the fields that can each identify the referenced object.
     #[must_use]
     pub const fn named_by(self, members: &'static [&'static str]) -> Self {
         Self {
@@ -191,37 +191,37 @@ impl Field {
         }
     }
 
-    /// The same, with these values.
+    /// Sets the allowed values.
     #[must_use]
     pub const fn words(self, words: &'static [&'static str]) -> Self {
         Self { words, ..self }
     }
 
-    /// Whether the loop compares it at all.
+    /// Returns whether the field takes part in the merge.
     pub const fn is_merged(&self) -> bool {
         matches!(self.usage, Use::Fixed | Use::Call(_))
     }
 
-    /// Whether it can be set at creation only.
+    /// Returns whether the field can only be set at creation.
     pub const fn is_immutable(&self) -> bool {
         matches!(self.usage, Use::Identity | Use::Fixed)
     }
 }
 
-/// Tells which cluster it is.
+/// The row of a required identity field.
 pub(super) const IDENTITY: Field = Field::of(Use::Identity).required();
-/// Says how the cloud is reached.
+/// The row of a field that configures access to the cloud.
 pub(super) const ACCESS: Field = Field::of(Use::Access);
-/// Decided at creation.
+/// The row of a create-only field.
 pub(super) const FIXED: Field = Field::of(Use::Fixed);
-/// Changed by a call.
+/// Returns the row of a field that the named cloud API call updates.
 pub(super) const fn call(name: &'static str) -> Field {
     Field::of(Use::Call(name))
 }
 
-/// Types that have a form.
+/// A Rust type that can be the type of a config field.
 pub trait Formed {
-    /// The form.
+    /// How values of the type are compared and merged.
     const FORM: Form;
 }
 
@@ -236,7 +236,7 @@ formed!(
     BTreeMap<String, String> = Form::Map,
 );
 
-/// A schema with what server-side apply goes by: keyed lists are merged by their key, other lists are replaced.
+/// Adds server-side apply markers to a schema: keyed lists merge by key, and sets and atomic structs are replaced.
 pub(super) fn schema(form: Form, mut schema: Value) -> Value {
     match form {
         Form::Keyed(key, _) => {
@@ -251,9 +251,9 @@ pub(super) fn schema(form: Form, mut schema: Value) -> Value {
     schema
 }
 
-/// Structs of nullable fields. `None` is absent or null: not managed. Anything else, empty values included, is managed
-/// and written as it is. `keyed "f"`: lists of it are told apart by the field `f`; `whole`: it is merged as one value;
-/// `element`: lists of it are sets.
+/// Declares config structs with optional fields. `None` (absent or null) is unmanaged; any other value, even an empty one, is
+/// managed and serialized unchanged. A `plain` struct merges by field and a `whole` struct as one value. Lists of a `keyed "f"`
+/// struct merge by the field `f`, and lists of an `element` struct are sets.
 macro_rules! config {
     ($(
         $(#[$($meta:tt)*])*
@@ -273,7 +273,7 @@ macro_rules! config {
         }
 
         impl $Name {
-            /// What its fields are, in the order in which they are declared.
+            /// The rows of the field table, in declaration order.
             pub const FIELDS: &'static [crate::hosted::table::Field] = &[$(
                 crate::hosted::table::Field {
                     name: $text,

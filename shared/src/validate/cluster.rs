@@ -1,4 +1,4 @@
-//! Clusters.
+//! Validation of Clusters.
 
 use std::collections::BTreeSet;
 
@@ -12,17 +12,17 @@ use crate::{
     well_known,
 };
 
-/// The longest name of a cluster, in bytes: room for the prefix of its namespace.
+/// The maximum length of a cluster name in bytes, which leaves space for the prefix of its execution namespace.
 const NAME_MAX: usize = 48;
 
-/// The rules of a Cluster of this name. Its status has none.
+/// Validates the name and spec of a Cluster. The status is not validated.
 pub fn cluster(called: &str, of: &ClusterSpec) -> Vec<FieldError> {
     let mut errors = name(called);
     errors.extend(spec(of));
     errors
 }
 
-/// The rules of a change to a Cluster, those of [`cluster`] included.
+/// Validates an update of a Cluster, including the checks of [`cluster`].
 pub fn cluster_update(new: &Cluster, old: &Cluster) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let (after, before) = (&new.metadata, &old.metadata);
@@ -200,7 +200,7 @@ fn taints(taints: &[Taint]) -> Vec<FieldError> {
     errors
 }
 
-/// The first rule that the classes break. They are in their order, as they are once the server has read them.
+/// Returns the first error in the resource models. They must already be sorted by grade, which the API server does.
 fn models(models: &[ResourceModel]) -> Option<FieldError> {
     let wrong = |why| {
         Some(FieldError::invalid(

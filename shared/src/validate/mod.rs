@@ -1,6 +1,6 @@
-//! The rules that objects of the fleet must keep, with the reference's words and places where it has them.
+//! Validation of the fleet's API types, with Karmada's messages and field paths where Karmada has the same check.
 //!
-//! Types are right when these run: [`crate::decode`] sees to that.
+//! These functions run after [`crate::decode`] has checked the JSON types.
 
 pub mod cluster;
 pub mod names;
@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use crate::{binding::ResourceBindingSpec, field::FieldError, work::WorkSpec};
 
-/// The rules of a Work's spec: every manifest says what it is.
+/// Validates the spec of a Work. Every manifest must be an object with an `apiVersion` and a `kind`.
 pub fn work(spec: &WorkSpec) -> Vec<FieldError> {
     let mut errors = Vec::new();
     for (i, manifest) in spec.workload.manifests.iter().enumerate() {
@@ -39,7 +39,7 @@ pub fn work(spec: &WorkSpec) -> Vec<FieldError> {
     errors
 }
 
-/// The rules of a binding's spec.
+/// Validates the spec of a binding.
 pub fn binding(spec: &ResourceBindingSpec) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let resource = &spec.resource;
@@ -80,7 +80,7 @@ pub fn binding(spec: &ResourceBindingSpec) -> Vec<FieldError> {
     errors
 }
 
-/// A word with known values.
+/// A string enum that preserves unknown values.
 pub(crate) trait Word {
     fn known(&self) -> bool;
     fn text(&self) -> &str;
@@ -113,7 +113,7 @@ word!(
     crate::policy::SchedulePrioritySource,
 );
 
-/// A word, when there is one, is a known one.
+/// Returns an "Unsupported value" error if an enum field is set to an unknown value.
 pub(crate) fn known<W: Word>(word: Option<&W>, path: impl Into<String>) -> Option<FieldError> {
     let word = word.filter(|word| !word.known())?;
     Some(FieldError::not_supported(
@@ -123,7 +123,7 @@ pub(crate) fn known<W: Word>(word: Option<&W>, path: impl Into<String>) -> Optio
     ))
 }
 
-/// Each fault of a text as an error at a place.
+/// Converts each message about a value into an "Invalid value" error at `path`.
 pub(crate) fn faults(path: &str, value: &str, faults: &[String]) -> Vec<FieldError> {
     faults
         .iter()
@@ -131,7 +131,7 @@ pub(crate) fn faults(path: &str, value: &str, faults: &[String]) -> Vec<FieldErr
         .collect()
 }
 
-/// A JSON pointer is empty or starts with a slash.
+/// Validates a JSON pointer, which must be empty or start with a slash.
 pub(crate) fn pointer(path: impl Into<String>, pointer: &str) -> Option<FieldError> {
     (!pointer.is_empty() && !pointer.starts_with('/')).then(|| {
         let why = "JSON pointer must be empty or start with a \"/\"";
@@ -139,7 +139,7 @@ pub(crate) fn pointer(path: impl Into<String>, pointer: &str) -> Option<FieldErr
     })
 }
 
-/// Keys and values of labels.
+/// Validates label keys and values.
 pub(crate) fn labels<'a>(
     path: &str,
     labels: impl IntoIterator<Item = (&'a String, &'a String)>,
@@ -152,7 +152,7 @@ pub(crate) fn labels<'a>(
     errors
 }
 
-/// Keys of annotations; their case does not matter.
+/// Validates annotation keys, ignoring case.
 pub(crate) fn annotation_keys<'a>(
     path: &str,
     keys: impl IntoIterator<Item = &'a String>,
@@ -162,7 +162,7 @@ pub(crate) fn annotation_keys<'a>(
         .collect()
 }
 
-/// A value to show in an error about a whole struct.
+/// Serializes a value for display in an error.
 pub(crate) fn shown<T: serde::Serialize>(value: &T) -> Value {
     serde_json::to_value(value).unwrap_or_default()
 }

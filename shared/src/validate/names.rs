@@ -1,4 +1,4 @@
-//! The spelling of names, label keys and label values, with what is wrong in the words of the Kubernetes API.
+//! Syntax checks for names, label keys and label values. Each returns kube-apiserver's error messages, or none if valid.
 
 const SUBDOMAIN: &str = "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')";
 const LABEL: &str = "a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', and must start and end with an alphanumeric character (e.g. 'my-name',  or '123-abc', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?')";
@@ -7,12 +7,12 @@ const QUALIFIED: &str = "a valid label key must consist of alphanumeric characte
 const CONFIG_KEY: &str = "a valid config key must consist of alphanumeric characters, '-', '_' or '.' (e.g. 'key.name',  or 'KEY_NAME',  or 'key-name', regex used for validation is '[-._a-zA-Z0-9]+')";
 const LABEL_VALUE: &str = "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyValue',  or 'my_value',  or '12345', regex used for validation is '(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?')";
 
-/// The longest DNS subdomain, and so the longest object name, in bytes.
+/// The maximum length of a DNS subdomain, and so of an object name, in bytes.
 pub const MAX_SUBDOMAIN: usize = 253;
-/// The longest DNS label, and the longest label value, in bytes.
+/// The maximum length of a DNS label or a label value, in bytes.
 pub const MAX_LABEL: usize = 63;
 
-/// What is wrong with a DNS subdomain (RFC 1123): empty when it is one.
+/// Validates a DNS subdomain (RFC 1123).
 pub fn subdomain(name: &str) -> Vec<String> {
     let mut wrong = Vec::new();
     if name.len() > MAX_SUBDOMAIN {
@@ -28,12 +28,12 @@ fn is_subdomain(name: &str) -> bool {
     name.split('.').all(is_dns_label)
 }
 
-/// What is longer than a name may be. Of labels the reference server says the same in bytes.
+/// Returns the message for a name that is too long. For labels, kube-apiserver says "bytes" instead of "characters".
 fn longer(most: usize) -> String {
     format!("must be no more than {most} characters")
 }
 
-/// What is wrong with a DNS label (RFC 1123).
+/// Validates a DNS label (RFC 1123).
 pub fn dns_label(name: &str) -> Vec<String> {
     let mut wrong = Vec::new();
     if name.len() > MAX_LABEL {
@@ -50,7 +50,7 @@ pub fn dns_label(name: &str) -> Vec<String> {
     wrong
 }
 
-/// What is wrong with a label that begins with a letter (RFC 1035): names of kinds and versions do.
+/// Validates a DNS label that starts with a letter (RFC 1035), as the names of kinds and versions must.
 pub fn letter_label(text: &str) -> Option<String> {
     let is_label = text.len() <= MAX_LABEL
         && text.starts_with(|first: char| first.is_ascii_lowercase())
@@ -83,7 +83,7 @@ fn is_qualified_part(text: &str) -> bool {
         && text.bytes().last().is_some_and(ends)
 }
 
-/// What is wrong with a qualified name, `prefix/name` or `name`: keys of labels and annotations, names of finalizers.
+/// Validates a qualified name (`prefix/name` or `name`), such as a label key, an annotation key or a finalizer.
 pub fn qualified_name(name: &str) -> Vec<String> {
     let mut parts = name.split('/');
     let (prefix, part) = match (parts.next(), parts.next(), parts.next()) {
@@ -117,7 +117,7 @@ pub fn qualified_name(name: &str) -> Vec<String> {
     wrong
 }
 
-/// What is wrong with the value of a label.
+/// Validates a label value.
 pub fn label_value(value: &str) -> Vec<String> {
     let mut wrong = Vec::new();
     if value.len() > MAX_LABEL {
@@ -129,7 +129,7 @@ pub fn label_value(value: &str) -> Vec<String> {
     wrong
 }
 
-/// What is wrong with a key of a ConfigMap or Secret.
+/// Validates a key of a ConfigMap or Secret.
 pub fn config_key(key: &str) -> Vec<String> {
     let mut wrong = Vec::new();
     if key.len() > MAX_SUBDOMAIN {
@@ -147,7 +147,7 @@ pub fn config_key(key: &str) -> Vec<String> {
     wrong
 }
 
-/// What is wrong with a domain that a resolver searches, which may have underscores.
+/// Validates a DNS search domain, which may contain underscores.
 pub fn search_path(path: &str) -> Vec<String> {
     const WRONG: &str = "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '_', '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?(\\._?[a-z0-9]([-_a-z0-9]*[a-z0-9])?)*')";
     let mut wrong = Vec::new();
@@ -164,7 +164,7 @@ pub fn search_path(path: &str) -> Vec<String> {
     wrong
 }
 
-/// What is wrong with the name of a port.
+/// Validates a port name.
 pub fn port_name(name: &str) -> Vec<String> {
     const MOST: usize = 15;
     let mut wrong = Vec::new();
@@ -192,7 +192,7 @@ pub fn port_name(name: &str) -> Vec<String> {
     wrong
 }
 
-/// What is wrong with the name of an environment variable.
+/// Validates the name of an environment variable.
 pub fn variable(name: &str) -> Option<&'static str> {
     if name.is_empty() {
         return Some("environment variable name must be non-empty");
@@ -203,7 +203,7 @@ pub fn variable(name: &str) -> Option<&'static str> {
     )
 }
 
-/// What is wrong with the name of an HTTP header.
+/// Validates the name of an HTTP header.
 pub fn header(name: &str) -> Option<&'static str> {
     let is_known = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
     (name.is_empty() || !name.bytes().all(is_known)).then_some(
@@ -211,7 +211,7 @@ pub fn header(name: &str) -> Option<&'static str> {
     )
 }
 
-/// What is wrong with a name that becomes a segment of a path.
+/// Validates a name that is used as a URL path segment.
 pub fn path_segment(name: &str) -> Vec<String> {
     if name == "." || name == ".." {
         return vec![format!("may not be '{name}'")];

@@ -1,4 +1,4 @@
-//! Override policies.
+//! Validation of override policies.
 
 use super::{annotation_keys, labels, placement, pointer, policy, shown};
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
     },
 };
 
-/// The rules of an override policy; `namespace` is empty for a cluster-wide one.
+/// Validates an override policy. `namespace` is empty for a ClusterOverridePolicy.
 pub fn override_policy(spec: &OverrideSpec, namespace: &str) -> Vec<FieldError> {
     let mut errors = policy::selectors(&spec.resource_selectors, namespace);
     let deprecated = spec.overriders != Overriders::default();

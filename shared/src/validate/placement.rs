@@ -1,4 +1,4 @@
-//! Placement rules.
+//! Validation of placement rules.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::{
     },
 };
 
-/// The rules of a placement at `path` (`spec.placement`).
+/// Validates the placement at `path`, such as `spec.placement`.
 pub fn placement(placement: &Placement, path: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
     if placement.cluster_affinity.is_some() && !placement.cluster_affinities.is_empty() {
@@ -82,14 +82,14 @@ pub fn placement(placement: &Placement, path: &str) -> Vec<FieldError> {
     errors
 }
 
-/// The rules of a cluster affinity: its field selector is over provider, region and zone.
+/// Validates a cluster affinity, whose field selector may only use `provider`, `region` and `zone`.
 pub fn affinity(affinity: &ClusterAffinity, path: &str) -> Vec<FieldError> {
     let selector = affinity.field_selector.as_ref();
     let fault = selector.and_then(|selector| fields(selector, &format!("{path}.fieldSelector")));
     fault.into_iter().collect()
 }
 
-/// The first fault of a selector: all would be at the same place.
+/// Returns only the first error of a field selector, because all errors would have the same path.
 fn fields(selector: &FieldSelector, path: &str) -> Option<FieldError> {
     let fault = |expression: &NodeSelectorRequirement| {
         let (key, operator) = (&expression.key, &expression.operator);
@@ -148,7 +148,7 @@ fn terms(placement: &Placement, list: &str) -> Vec<FieldError> {
     errors
 }
 
-/// Whether replicas go where there is room: only then can one term be full.
+/// Returns whether replicas are divided by available capacity. Only then can a term overflow.
 fn divides_by_room(scheduling: &ReplicaSchedulingStrategy) -> bool {
     let weights = scheduling.weight_preference.as_ref();
     scheduling.replica_scheduling_type == Some(ReplicaSchedulingType::Divided)
@@ -259,7 +259,7 @@ fn workload(workload: &WorkloadAffinity, path: &str) -> Vec<FieldError> {
     errors
 }
 
-/// The rules of Kubernetes' own field that need nothing but the constraint.
+/// Validates a topology spread constraint, as far as kube-apiserver's checks need only the constraint itself.
 fn topology(constraint: &TopologySpreadConstraint, path: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
     if constraint.max_skew <= 0 {

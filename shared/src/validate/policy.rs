@@ -1,4 +1,4 @@
-//! Propagation and taint policies.
+//! Validation of propagation policies and taint policies.
 
 use super::{faults, known, names, placement, shown};
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
     well_known,
 };
 
-/// The rules of a propagation policy; `namespace` is empty for a cluster-wide one.
+/// Validates a propagation policy. `namespace` is empty for a ClusterPropagationPolicy.
 pub fn propagation_policy(spec: &PropagationSpec, namespace: &str) -> Vec<FieldError> {
     let mut errors = placement::placement(&spec.placement, "spec.placement");
     if let Some(failover) = &spec.failover {
@@ -67,7 +67,7 @@ pub fn propagation_policy(spec: &PropagationSpec, namespace: &str) -> Vec<FieldE
     errors
 }
 
-/// Selectors say what they select, and a namespaced policy selects in its own namespace.
+/// Validates resource selectors. Each needs an `apiVersion` and a `kind`, and a namespaced policy is limited to its namespace.
 pub(crate) fn selectors(selectors: &[ResourceSelector], namespace: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
     for (i, selector) in selectors.iter().enumerate() {
@@ -172,7 +172,7 @@ fn preservation(state: Option<&StatePreservation>, path: &str) -> Vec<FieldError
     errors
 }
 
-/// The rules of a taint policy. `allow_no_execute`: taints that evict may be given.
+/// Validates a ClusterTaintPolicy. `NoExecute` taints are only accepted if `allow_no_execute` is true.
 pub fn taint_policy(spec: &ClusterTaintPolicySpec, allow_no_execute: bool) -> Vec<FieldError> {
     let mut errors = Vec::new();
     if let Some(clusters) = &spec.target_clusters {

@@ -1,16 +1,16 @@
-//! Addresses of members and proxies.
+//! Validation of API server and proxy URLs.
 
 use crate::field::FieldError;
 
 struct Parts<'a> {
     scheme: &'a str,
-    /// With user information.
+    /// The host and port, including any user information.
     authority: Option<&'a str>,
     query: bool,
     fragment: bool,
 }
 
-/// Takes a URL apart. `None`: the part before the first colon is no scheme, and no path either.
+/// Splits a URL. Returns `None` if the first path segment has a colon that does not follow a valid scheme.
 fn parts(text: &str) -> Option<Parts<'_>> {
     let (text, fragment) = match text.split_once('#') {
         Some((text, fragment)) => (text, !fragment.is_empty()),
@@ -43,7 +43,7 @@ fn parts(text: &str) -> Option<Parts<'_>> {
     })
 }
 
-/// The address of a member's API server.
+/// Validates the URL of a member's API server.
 pub fn endpoint(path: &str, text: &str) -> Vec<FieldError> {
     const FORMAT: &str = "desired format: hostname, hostname:port, IP or IP:port";
     let invalid = |why: &str| FieldError::invalid(path, &text.into(), why);
@@ -73,7 +73,7 @@ pub fn endpoint(path: &str, text: &str) -> Vec<FieldError> {
     errors
 }
 
-/// The address of a proxy.
+/// Validates the URL of a proxy.
 pub fn proxy(path: &str, text: &str) -> Vec<FieldError> {
     let scheme = parts(text).map_or("", |parts| parts.scheme);
     if matches!(scheme, "http" | "https" | "socks5") {

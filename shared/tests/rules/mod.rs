@@ -1,3 +1,3 @@
-//! Tables and properties of the rules in this crate.
+//! Table-driven and property tests.
 
 mod quantity;

@@ -62,7 +62,7 @@ fn quantities_print_in_canonical_form() {
     }
 }
 
-/// Regression: what was cut at the lower end of the range could not be printed.
+/// A value that saturated at either end of the range must print without overflow.
 #[test]
 fn what_is_cut_at_the_ends_of_the_range_is_printed() {
     for text in ["-9223372036854775807Ki", "9223372036854775807Ki"] {
@@ -95,7 +95,10 @@ fn what_is_no_quantity_is_refused() {
         "١",
         "1e99999999999",
     ] {
-        assert!(text.parse::<Quantity>().is_err(), "{text:?} is read");
+        assert!(
+            text.parse::<Quantity>().is_err(),
+            "{text:?} must be rejected"
+        );
     }
     assert!("1".repeat(129).parse::<Quantity>().is_err());
 }
@@ -136,7 +139,7 @@ fn quantities() -> impl Strategy<Value = (Quantity, i128)> {
 }
 
 proptest! {
-    /// Whatever is read prints as something that reads as the same amount in the same format.
+    /// Printing a quantity and parsing it again preserves its value and its canonical text.
     #[test]
     fn print_and_read_round_trip((quantity, nanos) in quantities()) {
         prop_assert_eq!(quantity.nanos(), nanos);
@@ -146,7 +149,7 @@ proptest! {
         prop_assert_eq!(again.to_string(), printed);
     }
 
-    /// Sums, differences, order and rounding are those of whole billionths.
+    /// Sums, differences, ordering and rounding match integer arithmetic on billionths.
     #[test]
     fn arithmetic_is_exact((a, a_nanos) in quantities(), (b, b_nanos) in quantities()) {
         prop_assert_eq!(a.plus(b).nanos(), a_nanos + b_nanos);
@@ -159,7 +162,7 @@ proptest! {
         prop_assert!(thousandths.abs() >= a_nanos.abs() && thousandths.abs() - a_nanos.abs() < 1_000_000);
     }
 
-    /// A fraction keeps its nine places; what is finer is rounded away from zero.
+    /// A fraction keeps nine decimal places, and further digits round away from zero.
     #[test]
     fn fractions_round_away_from_zero(whole in 0_i64..1_000_000, fraction in "[0-9]{0,40}") {
         let quantity = read(&format!("{whole}.{fraction}"));
@@ -172,7 +175,7 @@ proptest! {
         prop_assert_eq!(quantity.format(), Format::Decimal);
     }
 
-    /// Reading any text ends.
+    /// Parsing arbitrary text terminates, and an accepted quantity survives a round trip.
     #[test]
     fn reading_any_text_ends(text in "[-+0-9.eEkKMGTPimnu]{0,48}|.{0,12}") {
         if let Ok(quantity) = text.parse::<Quantity>() {

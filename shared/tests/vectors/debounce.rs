@@ -24,7 +24,7 @@ fn published(condition: &Value) -> Option<Published> {
     }
 }
 
-/// Plays a vector. `restart` makes the memory after a start, from the condition and how long it stood.
+/// Replays a test vector. `restart` builds the state after a start from the published status and its age.
 fn play(
     case: &Value,
     restart: impl Fn(Option<Published>, Duration, Duration) -> Debounce,
@@ -87,8 +87,8 @@ fn decides_as_the_reference_does() {
     }
 }
 
-/// With our restart rule the answers differ only where the first probe after a start contradicts the condition
-/// that stands: the reference believes it at once.
+/// The restart rule differs from Karmada only if the first probe after a start contradicts the published condition, which
+/// Karmada publishes immediately.
 #[test]
 fn the_restart_rule_changes_only_what_follows_a_restart() {
     let mut verdicts = BTreeMap::new();

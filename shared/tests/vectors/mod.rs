@@ -1,5 +1,5 @@
-//! The rules here against answers of the reference implementation (`tests/data/karmada-vectors`, or the directory that
-//! `EVENKEEL_KARMADA_VECTORS` names).
+//! Compares this crate with results recorded from Karmada, in `tests/data/karmada-vectors` or in the directory that
+//! `EVENKEEL_KARMADA_VECTORS` names.
 
 mod debounce;
 mod names;
@@ -13,7 +13,7 @@ use std::{
 
 use serde_json::Value;
 
-/// All cases of a topic.
+/// Loads all cases of a topic.
 fn cases(topic: &str) -> Vec<Value> {
     let folders = match std::env::var_os("EVENKEEL_KARMADA_VECTORS") {
         Some(other) => vec![PathBuf::from(other)],
@@ -27,7 +27,7 @@ fn cases(topic: &str) -> Vec<Value> {
     };
     let mut text = String::new();
     for folder in &folders {
-        // Not every topic has more cases.
+        // A topic need not have a file in every directory.
         if let Ok(file) = std::fs::File::open(folder.join(format!("{topic}.jsonl.gz"))) {
             flate2::read::GzDecoder::new(file)
                 .read_to_string(&mut text)
@@ -42,7 +42,7 @@ fn cases(topic: &str) -> Vec<Value> {
     cases
 }
 
-/// Runs `answer` over the cases of a topic and reports every one that differs.
+/// Runs `evaluate` on each case of a topic and reports every result that differs from the recorded one.
 fn check(topic: &str, answer: impl Fn(&Value) -> Value) {
     let wrong = cases(topic)
         .iter()

@@ -15,7 +15,7 @@ fn names_are_the_references() {
             }),
             "clusterOf" => match names::cluster_of_namespace(text("executionNamespace")) {
                 Some(cluster) => json!({"cluster": cluster}),
-                // A cluster without a name is none here.
+                // Karmada returns an empty cluster name here, and Evenkeel returns none.
                 None if text("executionNamespace") == "karmada-es-" => json!({"cluster": ""}),
                 None => json!({"error": "the execution space name is in wrong format"}),
             },

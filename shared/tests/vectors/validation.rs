@@ -9,10 +9,10 @@ use evenkeel_shared::{
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-/// Where the rules here differ on purpose: by the field that the reference names, and what is said here instead.
+/// Maps a field path in Karmada's errors to the path that Evenkeel deliberately reports instead.
 fn field(reference: &str) -> &str {
     match reference {
-        // Its paths are misspelt.
+        // Karmada misspells these paths.
         "spec.spec" => "spec",
         "spec.Zone" => "spec.zone",
         "spec.Zones" => "spec.zones",
@@ -21,8 +21,8 @@ fn field(reference: &str) -> &str {
     }
 }
 
-/// What the reference leaves to its schema, or lets through by an oversight, and these rules say themselves: words that
-/// are not known, what has to be there, and what is wrong in the place that rules have replaced.
+/// Returns whether only Evenkeel's validation reports an error, because Karmada leaves the check to its CRD schema or misses
+/// it: unknown enum values, required fields, and errors in the deprecated `spec.overriders`.
 fn is_beyond((kind, path): &(FieldErrorKind, String)) -> bool {
     path.starts_with("spec.overriders")
         || match kind {
@@ -34,7 +34,7 @@ fn is_beyond((kind, path): &(FieldErrorKind, String)) -> bool {
         }
 }
 
-/// What the reference finds wrong in an object as it was sent, and the server has put right before these rules see it.
+/// Returns whether Karmada reports an error that Evenkeel's API server normalizes away before validation.
 fn is_put_right(error: &Value, object: &Value) -> bool {
     let path = error["field"].as_str().unwrap_or_default();
     let detail = error["detail"].as_str().unwrap_or_default();
@@ -43,15 +43,15 @@ fn is_put_right(error: &Value, object: &Value) -> bool {
         path.replace('[', ".").replace(']', "").replace('.', "/")
     );
     let given = |pointer: &str| object.pointer(pointer).cloned().unwrap_or_default();
-    // A selector without a namespace selects in its policy's.
+    // A selector's namespace defaults to the policy's.
     let own_namespace =
         path.ends_with("].namespace") && matches!(given(&place).as_str(), None | Some(""));
-    // An empty list is as good as none.
+    // An empty list equals an absent one.
     let empty = |pointer: &str| given(pointer) == json!([]);
     let co_exist = (path == "spec.placement" && empty("/spec/placement/clusterAffinities"))
         || (detail.starts_with("overrideRules and") && empty("/spec/overrideRules"))
         || (path.ends_with(".overflowAffinities") && empty(&place));
-    // Bounds that are equal in another unit are equal.
+    // Bounds are compared by value, regardless of their unit.
     let models = given("/spec/resourceModels");
     let touch = detail.contains("must be contiguous") && are_contiguous(&models);
     own_namespace || co_exist || touch
@@ -69,7 +69,7 @@ fn are_contiguous(models: &Value) -> bool {
         .all(|pair| bounds(&pair[0], "max") == bounds(&pair[1], "min"))
 }
 
-/// Cases of the repository's own vectors where these rules say more.
+/// The checked-in cases for which Evenkeel reports additional errors.
 const BEYOND: [&str; 4] = [
     "policy-validation-p-0016",
     "policy-validation-p-0024",
@@ -112,7 +112,7 @@ fn judge(input: &Value) -> Vec<FieldError> {
 fn policies_and_clusters_are_refused_for_the_references_reasons() {
     let (mut wrong, mut beyond) = (Vec::new(), Vec::new());
     for case in super::cases("policy-validation") {
-        // A missing toleration is the default's matter; the reference fails on it.
+        // Karmada panics on a missing tolerationSeconds, which defaulting fills in before validation.
         if case["expect"].get("panic").is_some() {
             continue;
         }
@@ -140,7 +140,7 @@ fn policies_and_clusters_are_refused_for_the_references_reasons() {
             .collect::<Vec<_>>();
         let order = |list: &mut Vec<(FieldErrorKind, String)>| {
             for (_, path) in list.iter_mut() {
-                // One error for all zones there, one per zone here.
+                // Karmada reports one error for all zones, and Evenkeel one per zone.
                 if path.starts_with("spec.zones[") {
                     "spec.zones".clone_into(path);
                 }

@@ -1,4 +1,4 @@
-//! Maps by key, and lists of named things by name.
+//! Merges maps key by key, and keyed lists item by item.
 
 use std::collections::BTreeSet;
 
@@ -15,32 +15,32 @@ use crate::{
     equality::{given, is_left, same},
 };
 
-/// A list of named things.
+/// A keyed list that is being merged.
 pub(super) struct List {
     pub field: &'static Field,
-    /// The field that names an item.
+    /// The field that identifies an item.
     pub key: &'static str,
     pub fields: &'static [Field],
     pub path: Path,
-    /// It is the list of pools or node groups: its items are created and deleted by operations of their own.
+    /// Whether this is the list of node pools, whose items are created and deleted by separate operations.
     pub pools: bool,
-    /// What holds it was added by both sides.
+    /// Whether both sides added the enclosing item independently.
     pub added: bool,
 }
 
-/// What a leaf is that the other item does not have.
+/// How to treat a leaf that the other item lacks.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Missing {
-    /// As it was: the cloud does not say.
+    /// The cloud does not report the leaf, so it counts as unchanged.
     Unsaid,
-    /// Set since.
+    /// The leaf was set later, so it counts as a change.
     Differs,
 }
 
 type Pair = (Option<Value>, Option<Value>);
 
 impl Merge<'_> {
-    /// A map: each key is a leaf, and an absent key is a value.
+    /// Merges a map. Each key is a leaf, and the absence of a key counts as a value.
     pub(super) fn map(
         &mut self,
         field: &'static Field,
@@ -73,7 +73,7 @@ impl Merge<'_> {
             let b = match known {
                 Some(known) => given(known.get(key)),
                 None if added => None,
-                // Not agreed on yet: what only the cloud has is adopted, the rest is pushed where it differs.
+                // Without a base, keys that only the cloud has are adopted, and other keys are pushed if they differ.
                 None if d.is_none() => None,
                 None => u,
             };
@@ -113,7 +113,7 @@ impl Merge<'_> {
         (Some(config.into()), Some(base.into()))
     }
 
-    /// A list of named things.
+    /// Merges a keyed list.
     pub(super) fn list(
         &mut self,
         list: &List,
@@ -153,7 +153,7 @@ impl Merge<'_> {
         (Some(config.into()), Some(base.into()))
     }
 
-    /// One item, present or absent on each side.
+    /// Merges one list item, which may be present or absent in each of desired, upstream and base.
     fn item(
         &mut self,
         list: &List,
@@ -164,7 +164,7 @@ impl Merge<'_> {
         let path = list.path.key(name);
         let shown = |reason| difference(&path, d, u, b, reason);
         let empty = Map::new();
-        // A pool that an imported cluster has and the base does not is one that nobody managed.
+        // In an imported cluster, a pool that is not in the base was unmanaged until now.
         let may_be_unmanaged = list.pools && self.input.desired["imported"] == true;
         match (d, u, b) {
             (Some(d), Some(u), b) => {
@@ -201,7 +201,7 @@ impl Merge<'_> {
             }
             (Some(d), None, Some(b)) => {
                 self.outcome.managed.push(path.to_string());
-                let reason = "changed here and deleted in the cloud";
+                let reason = "changed in the spec and deleted in the cloud";
                 match self.resolve(shown(reason), true) {
                     Resolution::Adopt => (None, None),
                     Resolution::Hold => (Some(d.clone()), Some(b.clone())),
@@ -217,7 +217,7 @@ impl Merge<'_> {
                 (None, Some(b.clone()))
             }
             (None, Some(u), Some(b)) => {
-                let reason = "deleted here and changed in the cloud";
+                let reason = "removed from the spec and changed in the cloud";
                 match self.resolve(shown(reason), true) {
                     Resolution::Adopt => (Some(u.clone()), Some(u.clone())),
                     Resolution::Hold => (None, Some(b.clone())),
@@ -241,8 +241,8 @@ impl Merge<'_> {
         }
     }
 
-    /// Whether every leaf of an item is the same in another one. What the cloud sets itself is nobody's edit: `owned` has
-    /// the switches that say so.
+    /// Returns whether every leaf of `of` is equal in `with`. Fields that the cloud manages, according to the switches in
+    /// `owned`, are ignored.
     fn agrees(
         &self,
         fields: &'static [Field],
@@ -252,7 +252,7 @@ impl Merge<'_> {
         let mut fields = fields.iter().filter(|field| field.is_merged());
         fields.all(|field| {
             let Some(value) = given(of.get(field.name)) else {
-                // What was never agreed on is nobody's to take away.
+                // A disputed field that the other item still sets counts as a difference.
                 let base = of.as_object().filter(|_| missing == Missing::Unsaid);
                 return !base.is_some_and(|base| is_disputed(base, field.name))
                     || given(with.get(field.name)).is_none();
@@ -269,7 +269,7 @@ impl Merge<'_> {
         })
     }
 
-    /// An item is to be there, or not.
+    /// Records that the item must be created in the cloud or, if `item` is `None`, deleted there.
     fn present(&mut self, list: &List, name: &str, item: Option<&Value>) {
         match item {
             _ if !list.pools => self.send(list.field, &list.path.key(name), item.cloned()),

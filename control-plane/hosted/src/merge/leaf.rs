@@ -1,4 +1,4 @@
-//! Leaves: single fields, and groups of fields that only make sense together.
+//! Merges leaves: single fields, and atomic groups of fields.
 
 use evenkeel_shared::hosted::{
     Difference,
@@ -12,25 +12,25 @@ use crate::{
     equality::{given, is_left, is_older, same},
 };
 
-/// Why a leaf that both sides changed is left alone.
-pub(super) const BOTH: &str = "changed here and in the cloud";
-/// Why a leaf is pushed.
-pub(super) const HERE: &str = "changed here";
-/// Why a leaf is adopted.
+/// The reason reported for a conflict.
+pub(super) const BOTH: &str = "changed in both the spec and the cloud";
+/// The reason reported for a leaf that is pushed.
+pub(super) const HERE: &str = "changed in the spec";
+/// The reason reported for a leaf that is adopted.
 pub(super) const THERE: &str = "changed in the cloud";
 
-/// A field of a group with its d, u and b.
+/// A field of an atomic group with its desired, upstream and base values.
 type Member<'a> = (
     &'static Field,
     &'a Value,
     Option<&'a Value>,
     Option<&'a Value>,
 );
-/// A value of the config and one of the base, to go on with.
+/// The merged values of the config and of the base.
 type Pair = (Option<Value>, Option<Value>);
 
 impl Merge<'_> {
-    /// A field that is one leaf.
+    /// Merges a field that is a single leaf.
     pub(super) fn leaf(
         &mut self,
         field: &'static Field,
@@ -49,7 +49,7 @@ impl Merge<'_> {
         }
         let equal = |a, b| same(field, a, b);
         let Some(upstream) = upstream else {
-            // The cloud does not say: it is as it was, or as its creation was asked to make it.
+            // The cloud does not report the field. Assume the base value or, for a create-only field, the requested one.
             let known = synced.or((field.usage == Use::Fixed).then_some(desired));
             if known.is_none_or(|known| !equal(Some(desired), Some(known))) {
                 let difference = difference(path, Some(desired), None, synced, HERE);
@@ -60,12 +60,12 @@ impl Merge<'_> {
         let is_as_agreed = synced.is_none_or(|synced| equal(Some(upstream), Some(synced)));
         let base = match (place.added, is_as_agreed) {
             (true, _) => None,
-            // The same may be said more exactly (`1.34`, `1.34.2`): an edit is told by what the cloud says.
+            // The cloud's value may be more precise (`1.34.2` for `1.34`), so edits are detected against it.
             (false, true) => Some(upstream),
             (false, false) => synced,
         };
         if !is_as_agreed && equal(Some(desired), base) && equal(Some(desired), Some(upstream)) {
-            // The cloud moved within what the config leaves to it.
+            // The cloud changed within the range that the config allows, for example by a patch version.
             return (Some(desired.clone()), Some(upstream.clone()));
         }
         let case = Case {
@@ -132,7 +132,7 @@ impl Merge<'_> {
         }
     }
 
-    /// Fields of one struct that are merged as one value: those of them that the config has.
+    /// Merges the fields of an atomic group as one value. Only fields that the config sets take part.
     pub(super) fn group(
         &mut self,
         members: &[&'static Field],
@@ -182,7 +182,7 @@ impl Merge<'_> {
             })
             .collect::<Vec<_>>();
         let all = |equal: &dyn Fn(&Member<'_>) -> bool| values.iter().all(equal);
-        // Clouds say nothing of bounds while they are not in force.
+        // Clouds omit the autoscaling bounds while autoscaling is off.
         let d_is_u = all(&|(field, d, u, _)| u.is_none() || same(field, Some(d), *u));
         let verdict = verdict(
             all(&|(field, d, _, b)| same(field, Some(d), *b)),
@@ -223,7 +223,7 @@ impl Merge<'_> {
         }
     }
 
-    /// Pushes a leaf and says so.
+    /// Queues a push and records the drift. A change to a create-only field becomes a conflict instead.
     pub(super) fn push(
         &mut self,
         field: &'static Field,
@@ -240,7 +240,7 @@ impl Merge<'_> {
         self.send(field, path, to);
     }
 
-    /// Pushes a leaf.
+    /// Queues a push without recording drift.
     pub(super) fn send(&mut self, field: &'static Field, path: &Path, to: Option<Value>) {
         if let Use::Call(call) = field.usage {
             self.outcome.pushes.push(Push {
@@ -254,7 +254,7 @@ impl Merge<'_> {
         }
     }
 
-    /// The switch upstream that makes the field the cloud's own, if one is on.
+    /// Returns the enabled upstream switch, if any, that makes the cloud manage this field.
     pub(super) fn owner(&self, field: &'static Field, item: &Value) -> Option<&'static str> {
         field.owners.iter().find_map(|owner| {
             let (pointer, switch) = match owner {
@@ -266,7 +266,7 @@ impl Merge<'_> {
     }
 }
 
-/// Everything about one leaf.
+/// The inputs for merging one leaf.
 struct Case<'a> {
     field: &'static Field,
     path: &'a Path,
@@ -276,7 +276,7 @@ struct Case<'a> {
     owner: Option<&'static str>,
 }
 
-/// Why the cloud would not take the config's value.
+/// Returns why the cloud would reject the desired value, if it would.
 fn refusal(
     field: &Field,
     desired: &Value,
@@ -291,10 +291,11 @@ fn refusal(
         return Some(format!("the cloud sets it while {owner} is on"));
     }
     let (desired, upstream) = (desired.as_str()?, upstream.as_str()?);
-    (field.version && is_older(desired, upstream)).then(|| "a version never goes down".into())
+    (field.version && is_older(desired, upstream))
+        .then(|| "the version cannot be downgraded".into())
 }
 
-/// Whether a switch is on: true, a channel other than none, or a tag that does not say no.
+/// Returns whether a switch is on: `true`, an upgrade channel that changes the version, or a tag value other than `false`.
 pub fn is_on(switch: &Value) -> bool {
     match switch {
         Value::Bool(on) => *on,

@@ -1,14 +1,14 @@
-//! What a config, its cloud, and what they last agreed on make of each other, leaf by leaf.
+//! Three-way merge of the desired config (d), the upstream config (u) and the base (b), which they last agreed on.
 //!
-//! Pure. The unit is the leaf: a scalar, a set, a struct that only makes sense as a whole, a group of such fields, one
-//! key of a map, the presence of one item of a keyed list. A leaf is managed when the config has a value for it:
+//! The merge is pure and works on leaves. A leaf is a scalar, a set, an atomic struct, an atomic group of fields, one map
+//! key, or the presence of one item in a keyed list. A leaf is managed if the config has a value for it:
 //!
-//! - A leaf that is absent or null in the config is unmanaged: never compared, never sent, and it has no base.
-//! - A leaf that has no base yet counts as having the cloud's value as its base: it is pushed when it differs.
-//! - A managed map manages all of its keys: those that only the cloud has are adopted, and never removed there.
-//! - A pool that only the cloud has is adopted where the cluster was created here; in an imported cluster it stays
-//!   unmanaged. One that the config dropped after both agreed on it is deleted in the cloud.
-//! - A value that the cloud does not say counts as what it was.
+//! - A leaf that is absent or null in the config is unmanaged: it is never compared or sent, and has no base.
+//! - A leaf without a base takes the cloud's value as its base, so it is pushed if it differs.
+//! - A managed map manages all its keys. Keys that only the cloud has are adopted, not removed from the cloud.
+//! - A pool that only the cloud has is adopted if Evenkeel created the cluster, and stays unmanaged in an imported
+//!   cluster. A pool that is in the base and was removed from the config is deleted in the cloud.
+//! - A value that the cloud does not report counts as unchanged.
 
 mod collection;
 mod leaf;
@@ -31,69 +31,69 @@ use crate::{
     equality::given,
 };
 
-/// What is merged.
+/// The inputs of a merge.
 #[derive(Clone, Copy, Debug)]
 pub struct Input<'a> {
-    /// The cloud.
+    /// The cloud provider.
     pub provider: Provider,
-    /// d: the config.
+    /// The desired config (d), from the spec.
     pub desired: &'a Value,
-    /// u: the config as the cloud shows it.
+    /// The upstream config (u), as the cloud reports it.
     pub upstream: &'a Value,
-    /// b: what they last agreed on; null when they never did.
+    /// The base (b): the values that both sides last agreed on. It is null before the first sync.
     pub synced: &'a Value,
-    /// What becomes of conflicts.
+    /// How conflicts are resolved.
     pub policy: &'a ConflictPolicy,
-    /// The last pool may be deleted.
+    /// Whether the last node pool may be deleted.
     pub allow_last_pool: bool,
-    /// The cloud was certainly read after the last edit here. Else that both sides are alike proves no agreement: the
-    /// cloud may have been changed since, before that edit, and the base stays as it was.
+    /// Whether `upstream` is known to be newer than the last edit of the spec. If not, equal values do not prove agreement,
+    /// because the cloud may have changed between the read and the edit, so the base is not advanced.
     pub is_current: bool,
 }
 
-/// A leaf that the cloud is to have, with the call that carries it.
+/// A change to push, with the cloud API call that applies it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Push {
-    /// What is to change.
+    /// The leaf and its new value.
     pub change: Change,
-    /// The call.
+    /// The name of the call in the field table.
     pub call: &'static str,
-    /// It is a version.
+    /// Whether the leaf is a Kubernetes version.
     pub version: bool,
 }
 
-/// What came of it.
+/// The result of a merge.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Outcome {
-    /// The config with what was adopted.
+    /// The config, including adopted values.
     pub config: Value,
     /// The new base.
     pub synced: Value,
-    /// Leaves to push. Those of pools that exist have the pool's name as the second step.
+    /// The leaves to push. For a leaf of an existing pool, the second path segment is the pool's name.
     pub pushes: Vec<Push>,
-    /// Pools to create: name and config.
+    /// The name and config of each pool to create.
     pub create: Vec<(String, Value)>,
-    /// Pools to delete.
+    /// The names of the pools to delete.
     pub delete: Vec<String>,
-    /// Leaves that were taken over from the cloud.
+    /// The leaves that were adopted from the cloud.
     pub adopted: Vec<Difference>,
-    /// Leaves that are left alone.
+    /// The conflicting leaves, which stay unchanged on both sides.
     pub conflicts: Vec<Difference>,
-    /// Leaves that are to be pushed, with all their values.
+    /// The leaves to push, with their desired, upstream and base values.
     pub drift: Vec<Difference>,
-    /// Paths of all managed leaves.
+    /// The paths of all managed leaves.
     pub managed: Vec<String>,
-    /// Both sides seem to have made the same change: a later reading is to tell.
+    /// Whether both sides appear to have made the same change, which a later refresh must confirm.
     pub is_open: bool,
 }
 
-/// Merges.
+/// Merges the desired and upstream configs against their base.
 pub fn merge(input: &Input<'_>) -> Outcome {
     merged(input, None)
 }
 
-/// The same where the config cannot take over what the cloud has, for this reason: those leaves are left alone, and the others go
-/// on.
+/// Merges like [`merge`], for when the spec cannot be updated. Leaves that would be adopted become conflicts with the reason
+/// `why`, and the other leaves are merged as usual.
 pub fn merge_without_adopting(input: &Input<'_>, why: &str) -> Outcome {
     merged(input, Some(why))
 }
@@ -124,22 +124,22 @@ fn merged(input: &Input<'_>, held: Option<&str>) -> Outcome {
 
 struct Merge<'a> {
     input: Input<'a>,
-    /// Why nothing can be adopted.
+    /// The reason why adoption is impossible, if it is.
     held: Option<&'a str>,
     outcome: Outcome,
 }
 
-/// Where in the configs a struct is.
+/// The position of the struct that is being merged.
 struct Place<'a> {
     path: Path,
-    /// The struct upstream.
+    /// The upstream value of the struct.
     upstream: &'a Value,
-    /// It is not in the base although the list that holds it is: both sides added it.
+    /// Whether both sides added the struct independently: its list is in the base, but the struct is not.
     added: bool,
 }
 
 impl Place<'_> {
-    /// The same for fields of which one is disputed.
+    /// Returns this scope with `added` set if any of the fields is disputed.
     fn disputed(&self, fields: &[&Field], synced: Option<&Map<String, Value>>) -> Option<Self> {
         let base = synced?;
         let mut fields = fields.iter();
@@ -152,7 +152,7 @@ impl Place<'_> {
     }
 }
 
-/// A member of an item's base: the names of fields that both sides set when they added it, and never agreed on since.
+/// A key in an item's base that lists the fields that both sides set differently when they added the item, until they agree.
 const DISPUTED: &str = "disputed";
 
 fn is_disputed(base: &Map<String, Value>, field: &str) -> bool {
@@ -171,7 +171,7 @@ fn dispute(base: &mut Map<String, Value>, field: &str) {
 }
 
 impl Merge<'_> {
-    /// One struct: its new config and its new base.
+    /// Merges one struct and returns its new config and its new base.
     fn fields(
         &mut self,
         fields: &'static [Field],
@@ -238,7 +238,7 @@ impl Merge<'_> {
         (config, base)
     }
 
-    /// What the base becomes where both sides made the same change.
+    /// Returns the new base of a leaf that both sides changed alike. The old base stays if the upstream read may be stale.
     fn agreed<'v>(
         &mut self,
         value: Option<&'v Value>,
@@ -251,7 +251,7 @@ impl Merge<'_> {
         known
     }
 
-    /// A leaf of the cloud's becomes the config's; false: it cannot, and is left alone.
+    /// Records the adoption of an upstream value. If adoption is impossible, records a conflict and returns false.
     fn adopts(&mut self, difference: Difference) -> bool {
         let Some(why) = self.held else {
             self.outcome.adopted.push(difference);
@@ -265,8 +265,8 @@ impl Merge<'_> {
         false
     }
 
-    /// A leaf that both sides changed: the config's and the base's new value, and whether it is pushed, as the policy
-    /// has it. `may_push`: the cloud would take it.
+    /// Applies the conflict policy to a leaf that both sides changed, and records the result. `may_push` says whether the
+    /// cloud would accept the desired value.
     fn resolve(&mut self, difference: Difference, may_push: bool) -> Resolution {
         match self.input.policy {
             ConflictPolicy::PreferUpstream => {
@@ -287,7 +287,7 @@ impl Merge<'_> {
         }
     }
 
-    /// The last pool, or all of them, go only when that was said.
+    /// Turns the deletion of all remaining pools into conflicts, unless the annotation allows it.
     fn guard_last_pool(&mut self) {
         let provider = self.input.provider;
         let there = self.input.upstream[provider.pools_field()]
@@ -312,14 +312,14 @@ impl Merge<'_> {
     }
 }
 
-/// What the policy makes of a conflict.
+/// The result of applying the conflict policy.
 enum Resolution {
     Adopt,
     Push,
     Hold,
 }
 
-/// A leaf with its values.
+/// Builds the status entry for a leaf.
 fn difference(
     path: &Path,
     desired: Option<&Value>,

@@ -1,12 +1,12 @@
-//! Configs laid over each other.
+//! Combines the desired and upstream configs, for `status.effectiveSpec` and for late initialization of the spec.
 
 use evenkeel_shared::hosted::table::{Field, Form};
 use serde_json::{Map, Value};
 
 use crate::equality::{given, is_left};
 
-/// The cloud's config overlaid with every managed field: what people are shown. Pools that the config dropped (they are
-/// in the base) are left out.
+/// Returns the effective spec: the upstream config overlaid with every managed field. Pools that are in the base but were
+/// removed from the config are omitted.
 pub fn overlay(
     fields: &'static [Field],
     upstream: &Value,
@@ -49,7 +49,7 @@ pub fn overlay(
     shown.into()
 }
 
-/// A config with everything that it leaves out taken from the cloud: after that, all is managed.
+/// Returns the config with every unset field filled in from the cloud, which makes those fields managed.
 pub fn fill(fields: &'static [Field], config: &Value, upstream: &Value) -> Value {
     let mut filled = config.as_object().cloned().unwrap_or_else(Map::new);
     for field in fields.iter().filter(|field| field.is_merged()) {

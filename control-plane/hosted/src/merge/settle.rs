@@ -1,4 +1,4 @@
-//! What an operation of ours did to the base.
+//! Advances the merge base after an operation has succeeded.
 
 use evenkeel_shared::hosted::{
     Provider,
@@ -12,9 +12,9 @@ use crate::{
     operation::Operation,
 };
 
-/// The base after an operation that succeeded: what was sent, whatever the cloud shows by now and whatever the config has
-/// become. A value that differs then was changed in the cloud afterwards. An operation that failed, or that was never
-/// taken, moves nothing: what looks like its doing may be somebody's edit.
+/// Returns the base with the values that a successful operation sent, regardless of the current config and cloud state. An
+/// upstream value that then differs was changed in the cloud afterwards. Do not call this for a failed or rejected
+/// operation: a value that looks like its effect may be a user's edit.
 pub fn settle(provider: Provider, synced: &Value, operation: &Operation) -> Value {
     let mut base = match synced {
         Value::Object(_) => synced.clone(),
@@ -22,7 +22,7 @@ pub fn settle(provider: Provider, synced: &Value, operation: &Operation) -> Valu
     };
     let pool = |name: &str| Path::default().field(provider.pools_field()).key(name);
     match operation {
-        // What is agreed on of the pool already is newer.
+        // If the base already has the pool, that entry is newer.
         Operation::CreatePool { name, .. }
             if find(provider.fields(), &base, &pool(name).0).is_some() => {}
         Operation::CreatePool { name, config } => {
@@ -41,7 +41,7 @@ pub fn settle(provider: Provider, synced: &Value, operation: &Operation) -> Valu
     base
 }
 
-/// Whether the cloud shows what an operation did. Values that it never tells are taken to be there.
+/// Returns whether the upstream config reflects an operation. Fields that the cloud does not report count as applied.
 pub fn is_shown(provider: Provider, operation: &Operation, upstream: &Value) -> bool {
     let fields = provider.fields();
     let pool = |name: &str| {
@@ -64,7 +64,7 @@ pub fn is_shown(provider: Provider, operation: &Operation, upstream: &Value) -> 
     }
 }
 
-/// The leaves that an operation sets.
+/// Returns the leaves that an operation sets.
 fn changes(operation: &Operation) -> Vec<Change> {
     match operation {
         Operation::Upgrade { version } => vec![Change {
@@ -78,7 +78,7 @@ fn changes(operation: &Operation) -> Vec<Change> {
     }
 }
 
-/// The field that a leaf is; `None` for a key of a map, an item of a list, and several fields that are one leaf.
+/// Returns the field at a path, or `None` for a map key, a list item or an atomic group.
 fn field_of(fields: &'static [Field], steps: &[Step]) -> Option<&'static Field> {
     let (Step::Field(name), rest) = steps.split_first()? else {
         return None;
@@ -93,7 +93,7 @@ fn field_of(fields: &'static [Field], steps: &[Step]) -> Option<&'static Field> 
     }
 }
 
-/// The leaf of a config.
+/// Returns the value at a path in a config.
 fn find(fields: &'static [Field], config: &Value, steps: &[Step]) -> Option<Value> {
     let (Step::Field(name), rest) = steps.split_first()? else {
         return None;
@@ -125,7 +125,7 @@ fn find(fields: &'static [Field], config: &Value, steps: &[Step]) -> Option<Valu
     }
 }
 
-/// Writes the leaf of a config; what holds it is made where it is missing.
+/// Sets the value at a path in a config, creating missing parents.
 fn put(fields: &'static [Field], config: &mut Value, steps: &[Step], to: Option<&Value>) {
     let Some((Step::Field(name), rest)) = steps.split_first() else {
         return;

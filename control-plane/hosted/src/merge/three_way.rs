@@ -1,21 +1,21 @@
-//! The four-way table, for one leaf.
+//! The three-way merge decision for one leaf.
 
-/// What becomes of a leaf.
+/// The action that the merge takes for a leaf.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Nothing: both sides are as they were when they last agreed.
+    /// Neither side changed the leaf, so it is in sync.
     InStep,
-    /// The cloud's value becomes the config's.
+    /// Only the cloud changed the leaf. Its value is copied to the config.
     Adopt,
-    /// The config's value is to become the cloud's.
+    /// Only the config changed the leaf. Its value is pushed to the cloud.
     Push,
-    /// Both sides made the same change: it is what they agree on now.
+    /// Both sides made the same change, which becomes the new base.
     Agree,
-    /// Both sides changed it, and differently.
+    /// The two sides made different changes.
     Conflict,
 }
 
-/// The table of design rule 4: whether config (d), cloud (u) and base (b) are the same, two by two.
+/// Chooses the action from the pairwise equality of the desired (d), upstream (u) and base (b) values.
 pub fn verdict(d_is_b: bool, u_is_b: bool, d_is_u: bool) -> Verdict {
     match (d_is_b, u_is_b) {
         (true, true) => Verdict::InStep,

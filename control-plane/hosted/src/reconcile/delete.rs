@@ -1,4 +1,4 @@
-//! A HostedCluster that is going.
+//! Finalization of a HostedCluster that is being deleted.
 
 use evenkeel_shared::hosted::{Phase, Provider};
 
@@ -9,15 +9,15 @@ use crate::{
 };
 
 impl Pass<'_> {
-    /// Nothing is to be deleted in the cloud: it was there before, or it is to stay, or it was never asked for by this object.
+    /// Returns whether deletion leaves the cloud untouched: the cluster is imported, retained, or was never requested.
     pub(super) fn is_only_forgotten(&self) -> bool {
         let spec = &self.state.object["spec"];
         let is_asked_for = self.state.is_ours() || !self.state.status.asked.is_empty();
         self.state.is_imported() || spec["deletionPolicy"] == "Retain" || !is_asked_for
     }
 
-    /// Deletes what is there. In EKS a cluster goes only after its node groups, those made in the console included;
-    /// elsewhere its pools go with it.
+    /// Starts the next deletion in the cloud, or removes the finalizer once the cluster is gone. EKS requires deleting all node
+    /// groups first, including those created in the console. AKS and GKE delete the pools with the cluster.
     pub(super) async fn end(
         &mut self,
         cloud: &dyn Cloud,

@@ -1,10 +1,10 @@
-//! One pass of the loop over one hosted cluster: look at what runs, read the cloud, decide, write, send.
+//! One reconcile of a HostedCluster: poll the running operation, read the cloud, merge, write the object, start an operation.
 //!
-//! Everything that it knows is in the object, so that a pass may end anywhere and the next one goes on:
+//! All state is stored in the object, so a reconcile can be interrupted at any point and the next one resumes:
 //!
-//! - the config is written before the base. The other way round a pass that ends between the two would take a value
-//!   that it was about to adopt for an edit made here, and push it over the console's;
-//! - an operation is written before it is sent. One that has no id after a crash is looked for before anything else.
+//! - The config is written before the base. Otherwise, after a crash between the two writes, a value that was about to be
+//!   adopted would look like an edit of the spec, and the old value would be pushed over the console's.
+//! - An operation is stored before it is sent. After a crash, an operation without an ID is looked up first.
 
 mod delete;
 mod operation;
@@ -26,42 +26,41 @@ use crate::{
     provider::{Activity, Class, Cloud, CloudError, Observation},
 };
 
-/// How soon a running operation is asked after.
+/// The polling interval of a running operation.
 const POLL: Duration = Duration::from_secs(15);
-/// How soon a busy cloud is looked at again.
+/// The requeue delay while the cloud is busy.
 const BUSY: Duration = Duration::from_secs(30);
 
-/// How soon a cloud is read again that does not show yet what was done.
+/// The requeue delay while the cloud does not yet reflect a completed operation.
 const AGAIN: Duration = Duration::from_secs(5);
-/// A refresh that found nothing new is written only when the stored time of the last one is older than this.
+/// A refresh that finds no change is only written if the stored `lastRefreshTime` is older than this.
 const STALE_REFRESH: SignedDuration = SignedDuration::from_mins(15);
-/// The same while an operation of ours runs, and how often the cloud is read then.
+/// Replaces `REFRESH_WRITE_INTERVAL` while an operation is pending, and is also how often the cloud is read during it.
 const WATCH: SignedDuration = SignedDuration::from_mins(5);
 
-/// What a write goes to.
+/// The part of the object that a write updates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
     /// Metadata and spec.
     Main,
-    /// The status.
+    /// The status subresource.
     Status,
 }
 
-/// Why a write did not happen.
+/// The error of a write to the HostedCluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
-    /// The object was changed in between: everything is decided again.
-    #[error("the object was changed in between")]
+    /// A write conflict: the object changed since it was read, so the reconcile must start again.
+    #[error("write conflict: the HostedCluster was modified since it was read")]
     Overtaken,
-    /// It cannot be written.
-    #[error("cannot be written: {0}")]
+    /// The write failed for another reason, such as validation.
+    #[error("failed to write the HostedCluster: {0}")]
     Failed(String),
 }
 
-/// Where the object is kept.
+/// Persists the HostedCluster that is being reconciled.
 pub trait Ledger: Send {
-    /// Writes a part of the object if it still has the resourceVersion that it was read with; what is stored then comes
-    /// back.
+    /// Writes one part of the object, conditional on its `resourceVersion`, and returns the stored object.
     fn save<'a>(
         &'a mut self,
         object: &'a Value,
@@ -69,28 +68,28 @@ pub trait Ledger: Send {
     ) -> BoxFuture<'a, Result<Value, WriteError>>;
 }
 
-/// Something for an Event.
+/// An Event to record on the HostedCluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Told {
-    /// One word.
+    /// The CamelCase reason.
     pub reason: &'static str,
-    /// For people.
+    /// The human-readable message.
     pub message: String,
-    /// It wants somebody's eyes.
+    /// Whether the Event's type is `Warning` rather than `Normal`.
     pub warning: bool,
 }
 
-/// What a pass came to.
+/// The result of a reconcile.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Turn {
-    /// When to look again; `None`: at the next refresh.
+    /// The requeue delay. `None` waits for the next periodic refresh.
     pub again: Option<Duration>,
-    /// What happened, also when the pass did not get to its end.
+    /// The Events to record, even if the reconcile ended with an error.
     pub told: Vec<Told>,
 }
 
-/// One pass, and whether it got to its end. `token` is new for each, and becomes that of an operation that the pass
-/// begins. `cloud` is the client, or why there is none.
+/// Reconciles one HostedCluster, and also returns the write error that interrupted it, if any. `token` must be unique per call
+/// and becomes the idempotency token of a new operation. `cloud` is the client, or the error from building it.
 pub async fn turn(
     object: Value,
     cloud: Result<Box<dyn Cloud>, CloudError>,
@@ -110,7 +109,7 @@ pub async fn turn(
     };
     let ended = match cloud {
         Ok(cloud) => pass.run(cloud.as_ref()).await,
-        // Without a client nothing upstream can be let go of either, unless nothing has to be.
+        // Without a client, the finalizer can only be removed if nothing has to be deleted in the cloud.
         Err(_) if pass.state.is_ending() && pass.is_only_forgotten() => pass.release().await,
         Err(error) => pass.refused(&error).await,
     };
@@ -181,11 +180,11 @@ impl Pass<'_> {
         }
     }
 
-    /// The credential is of another account than the cluster: what that has under the name, or has not, says nothing.
+    /// Reports that the credential belongs to another account, where the presence or absence of the cluster proves nothing.
     async fn elsewhere(&mut self, account: &str) -> Result<(), WriteError> {
         let provider = self.state.provider;
         let message = format!(
-            "spec.{}.{}: the cluster is in {}, and the credential is for {account}",
+            "spec.{}.{}: the cluster is in account {}, but the credential is for account {account}",
             provider.config_field(),
             provider.secret_field(),
             self.state.known_account()
@@ -195,11 +194,11 @@ impl Pass<'_> {
         self.save(Part::Status).await
     }
 
-    /// There is one that nobody made for this object: it is not even taken note of.
+    /// Reports that a cluster of this name exists but was not created for this object. Its state is not recorded.
     async fn leave_alone(&mut self) -> Result<(), WriteError> {
         let (provider, config) = (self.state.provider, self.state.config());
         let message = format!(
-            "spec.{}.{}: a cluster {} exists already in {}; set imported: true to adopt it",
+            "spec.{}.{}: cluster {} already exists in {}; set imported: true to adopt it",
             provider.config_field(),
             provider.name_field(),
             provider.cluster_name(config),
@@ -210,7 +209,7 @@ impl Pass<'_> {
         self.save(Part::Status).await
     }
 
-    /// There is none in the cloud.
+    /// Creates the missing cluster. A cluster that is imported or was synced before is reported as not found instead.
     async fn create(&mut self, cloud: &dyn Cloud, account: String) -> Result<(), WriteError> {
         let provider = self.state.provider;
         if self.state.is_imported() || !self.state.synced_spec().is_null() {
@@ -227,7 +226,7 @@ impl Pass<'_> {
             self.state.synced(false, "NotFound", &message, self.now);
             return self.save(Part::Status).await;
         }
-        let message = format!("the cluster is created in {}", provider.name());
+        let message = format!("creating the cluster in {}", provider.name());
         self.state.phase(Phase::Creating);
         self.state.synced(false, "Creating", &message, self.now);
         self.state.was_not_made(self.now);
@@ -237,7 +236,7 @@ impl Pass<'_> {
             .await
     }
 
-    /// There is one: both sides are merged, and what is left is sent.
+    /// Merges the spec with the existing cluster and starts the next operation, if any.
     async fn sync(&mut self, cloud: &dyn Cloud, seen: &Observation) -> Result<(), WriteError> {
         self.state.observed(seen);
         if let Activity::Busy(what) = &seen.activity {
@@ -254,13 +253,17 @@ impl Pass<'_> {
             && !merge::is_shown(self.state.provider, &operation, &seen.upstream)
             && self.state.may_lag(self.now)
         {
-            // Either this reading is from before the operation, or somebody undid it: the next ones tell.
-            let message = format!("{}: not to be seen yet", operation.title());
+            // Either this read is stale or the change was reverted in the cloud. Later reads will show which.
+            let message = format!(
+                "{}: succeeded, waiting for the cloud to report the change",
+                operation.title()
+            );
             self.state.updating(true, &message, self.now);
             self.turn.again = Some(AGAIN);
             return self.save(Part::Status).await;
         }
-        self.state.updating(false, "nothing runs", self.now);
+        self.state
+            .updating(false, "no operation is running", self.now);
         let mut outcome = self.merge(seen, None);
         if outcome.is_open {
             self.turn.again = self.state.edit_settles(self.now);
@@ -268,7 +271,7 @@ impl Pass<'_> {
         if outcome.config != *self.state.config() {
             match self.take_over(&outcome.config).await {
                 Err(WriteError::Failed(words)) => {
-                    let why = format!("the config cannot be written as the cloud has it: {words}");
+                    let why = format!("failed to write the cloud's values to the spec: {words}");
                     if self.state.is_new() {
                         return self.not_taken_over(why).await;
                     }
@@ -284,7 +287,7 @@ impl Pass<'_> {
             self.tell(
                 "Adopted",
                 false,
-                format!("{}: taken over from the cloud", adopted.path),
+                format!("{}: adopted from the cloud", adopted.path),
             );
         }
         let news = self.state.merged(&outcome);
@@ -296,7 +299,7 @@ impl Pass<'_> {
         let mut wanted = plan.operations.clone();
         wanted.extend(self.state.unfinished(seen));
         self.state.standing(&plan, &wanted, seen, self.now);
-        // One that failed and waits for its next attempt does not keep the others waiting.
+        // An operation in backoff must not block the others.
         let wait = |one: &Operation| self.state.holds_back(one, self.now).unwrap_or_default();
         match wanted.into_iter().min_by_key(wait) {
             Some(operation) => self.begin(cloud, operation, Some(seen)).await,
@@ -304,18 +307,18 @@ impl Pass<'_> {
         }
     }
 
-    /// The cloud is at work, and does not say since when.
+    /// Records that the cloud is running an operation whose start time it does not report.
     fn busy(&mut self, what: &str) {
         if let Some(standing) = &mut self.state.status.operation {
-            // There was a reason.
+            // The cloud really is busy, so its earlier rejections do not count towards a failure.
             standing.refused_since = None;
         }
         let since = self.state.updating_since(self.now);
         self.running(what, since, LONGEST_PATIENCE, BUSY);
     }
 
-    /// Writes the config as the cloud has it. What only creation decides may become what the cloud is known to have: where that
-    /// is news, the status tells it first.
+    /// Writes the config with the adopted values. Validation lets a create-only field change only to the value in the stored
+    /// `upstreamSpec`, so after a rejection the status is written first and the write is retried.
     async fn take_over(&mut self, config: &Value) -> Result<(), WriteError> {
         let before = self.state.config().clone();
         self.state.set_config(config.clone());
@@ -333,14 +336,14 @@ impl Pass<'_> {
         written
     }
 
-    /// A new cluster's config cannot hold what the cloud made of it: that is shown, and nothing is sent.
+    /// Reports that a new cluster's config cannot be filled in from the cloud. Nothing is pushed.
     async fn not_taken_over(&mut self, message: String) -> Result<(), WriteError> {
         self.tell("NotAdopted", true, message.clone());
         self.state.synced(false, "NotAdopted", &message, self.now);
         self.save(Part::Status).await
     }
 
-    /// Merges what is seen. `why`: the config cannot take over what the cloud has.
+    /// Merges the spec with an observation. `why`, if set, is the reason that upstream values cannot be adopted.
     fn merge(&self, seen: &Observation, why: Option<&str>) -> Outcome {
         let provider = self.state.provider;
         let mut config = self.state.config().clone();
@@ -367,7 +370,7 @@ impl Pass<'_> {
         }
     }
 
-    /// The cloud, or what stands before it, said no to a read.
+    /// Reports an error from reading the cloud or from building its client.
     async fn refused(&mut self, error: &CloudError) -> Result<(), WriteError> {
         let message = error.to_string();
         match &error.class {
@@ -379,13 +382,13 @@ impl Pass<'_> {
             Class::Busy | Class::Stale => {}
             _ => self.state.synced(false, "Unreadable", &message, self.now),
         }
-        // An operation that runs, or whose effect was not seen yet, is not left alone until the next refresh.
+        // Retry before the next refresh if an operation is running or its effect has not been observed yet.
         let pause = self.state.is_open().then_some(BUSY);
         self.turn.again = error.retry_after.or(pause);
         self.save(Part::Status).await
     }
 
-    /// The credential is no good: the field that names it is told.
+    /// Reports a rejected credential, with the path of the field that names its Secret.
     fn credentials_refused(&mut self, error: &CloudError) {
         let provider = self.state.provider;
         let field = format!(
@@ -417,8 +420,8 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Whether nothing differs but the time of the refresh, and that by little: thousands of clusters that are at rest
-    /// cost no writes.
+    /// Returns whether the status differs only by a slightly newer `lastRefreshTime`. Skipping such writes means that
+    /// thousands of idle clusters cause almost no writes.
     fn is_old_news(&self, stored: &Value, status: &Value) -> bool {
         const TIME: &str = "lastRefreshTime";
         let (Some(before), Some(after)) = (stored.as_object(), status.as_object()) else {
@@ -447,7 +450,7 @@ impl Pass<'_> {
         });
     }
 
-    /// The last thing that is written of an object that is going.
+    /// Removes the finalizer.
     async fn release(&mut self) -> Result<(), WriteError> {
         let finalizers = &mut self.state.object["metadata"]["finalizers"];
         if let Some(list) = finalizers.as_array_mut() {

@@ -1,4 +1,4 @@
-//! Operations: written, sent, looked for, followed.
+//! The lifecycle of a cloud operation: store it, send it, look it up after a lost response, and poll it.
 
 use std::time::Duration;
 
@@ -14,22 +14,22 @@ use crate::{
     provider::{Class, Cloud, CloudError, Found, Observation, Progress, Started},
 };
 
-/// The pause after the first failure; it doubles with each.
+/// The backoff after the first failure. It doubles with each further failure.
 const FIRST_RETRY: Duration = Duration::from_mins(1);
-/// The longest pause.
+/// The maximum backoff.
 const LAST_RETRY: Duration = Duration::from_hours(1);
-/// How soon an operation is asked after that should have been over long ago.
+/// The polling interval of an overdue operation.
 const OVERDUE: Duration = Duration::from_mins(5);
-/// For how long an operation may be refused as busy while the cloud tells of nothing that runs. Some have the same code for what
-/// they will never do.
+/// How long the cloud may reject an operation as busy, while it reports no running operation, before that counts as a failure.
+/// Some clouds use the same error code for permanent errors.
 const REFUSALS: SignedDuration = SignedDuration::from_mins(10);
-/// How it ended well.
+/// The values of `status.operation.outcome`.
 pub(super) const SUCCEEDED: &str = "Succeeded";
 pub(super) const FAILED: &str = "Failed";
 const REFUSED: &str = "Refused";
 
 impl Pass<'_> {
-    /// Writes an operation, sends it, and writes what came of it; unless the same one failed and its pause is not over.
+    /// Stores an operation, sends it, and stores the response. Only requeues if the same operation is still in backoff.
     pub(super) async fn begin(
         &mut self,
         cloud: &dyn Cloud,
@@ -75,7 +75,7 @@ impl Pass<'_> {
         self.save(Part::Status).await
     }
 
-    /// Looks after the operation that was written last. False: it keeps the pass from going on.
+    /// Polls the stored operation if it is unfinished. Returns false if the reconcile must stop here.
     pub(super) async fn follow(&mut self, cloud: &dyn Cloud) -> Result<bool, WriteError> {
         let Some(standing) = self.state.status.operation.clone() else {
             return Ok(true);
@@ -84,7 +84,7 @@ impl Pass<'_> {
             return Ok(true);
         }
         let Some(operation) = self.state.operation() else {
-            // Nobody can read it, so nobody sends it again; what it did is in the cloud.
+            // The stored request cannot be decoded, so it is dropped. The merge picks up any effect that it had.
             self.edit(|standing| standing.outcome = REFUSED.into());
             return Ok(true);
         };
@@ -130,27 +130,29 @@ impl Pass<'_> {
         }
     }
 
-    /// Something runs, and is looked at again after a pause. After so many hours somebody is told, once, and the pause grows:
-    /// it is the cloud's to end it.
+    /// Reports a running operation and requeues after `delay`. After `hours` it records one Overdue event and polls less often,
+    /// but never gives up, because only the cloud can end the operation.
     pub(super) fn running(&mut self, what: &str, since: Timestamp, hours: i64, pause: Duration) {
         if self.now.duration_since(since) < SignedDuration::from_hours(hours) {
             self.state.updating(true, what, self.now);
             self.turn.again = Some(pause);
             return;
         }
-        let message = format!("{what}: runs since {since}, and {hours} h are more than enough");
+        let message = format!(
+            "{what}: running since {since}, longer than the expected {hours} h; check the operation in the cloud"
+        );
         if self.state.overdue(&message, self.now) {
             self.tell("Overdue", true, message);
         }
         self.turn.again = Some(pause.max(OVERDUE));
     }
 
-    /// Takes note of what the cloud shows while an operation runs, and makes nothing of it.
+    /// Refreshes the upstream state in the status while an operation runs, without merging.
     async fn watch(&mut self, cloud: &dyn Cloud) {
         if self.state.unread_for(self.now) < WATCH {
             return;
         }
-        // That it cannot be read now is no news: the operation is followed all the same.
+        // A failed read is ignored, because the operation is polled regardless.
         if let Ok(Some(seen)) = cloud.observe().await
             && self.state.is_in(&seen.account)
             && !self.state.is_replaced(&seen)
@@ -162,7 +164,7 @@ impl Pass<'_> {
 
     fn not_started(&mut self, operation: &Operation, error: &CloudError) {
         if let Operation::CreateCluster { .. } = operation {
-            // What stands in the way may be the work of an earlier request, whose answer was lost.
+            // The conflicting cluster may come from an earlier request whose response was lost.
             let may_be_ours = match error.class {
                 Class::Unanswered => true,
                 Class::Exists | Class::Busy | Class::Stale => {
@@ -180,7 +182,7 @@ impl Pass<'_> {
             }
         }
         match error.class {
-            // Whether it was carried out is found out by the next pass.
+            // The next reconcile looks up whether the request was executed.
             Class::Unanswered => self.turn.again = Some(Duration::ZERO),
             Class::Busy | Class::Stale => {
                 let refused = self.refused_for();
@@ -212,7 +214,7 @@ impl Pass<'_> {
         }
     }
 
-    /// For how long the cloud has refused the operation as busy by now.
+    /// Returns how long the cloud has been rejecting the operation as busy, and starts that clock on the first call.
     fn refused_for(&mut self) -> SignedDuration {
         let now = self.now;
         let mut since = now;
@@ -225,7 +227,7 @@ impl Pass<'_> {
         now.duration_since(since)
     }
 
-    /// What was asked for stays wanted; it is tried again after a while that grows.
+    /// Records a failure and schedules a retry with exponential backoff. The spec keeps the desired value.
     fn failed(&mut self, operation: &Operation, words: String, after: Option<Duration>) {
         let failures = self.state.status.operation.as_ref();
         let failures = failures.map_or(0, |standing| standing.failures);
@@ -251,9 +253,10 @@ impl Pass<'_> {
         self.turn.again = Some(pause);
     }
 
-    /// Nothing of ours runs.
+    /// Reports that no operation is running.
     fn rest(&mut self) {
-        self.state.updating(false, "nothing runs", self.now);
+        self.state
+            .updating(false, "no operation is running", self.now);
         if self.state.status.phase == Some(Phase::Updating) {
             self.state.phase(Phase::Active);
         }

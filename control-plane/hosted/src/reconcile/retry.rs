@@ -1,4 +1,4 @@
-//! Operations that failed: remembered, told of, and tried again.
+//! Tracks failed operations for reporting and for retries with backoff.
 
 use std::time::Duration;
 
@@ -16,20 +16,20 @@ use crate::{
     provider::{Activity, Observation},
 };
 
-/// Operations that a condition tells of one by one.
+/// The maximum number of failed operations that a condition message lists.
 const TOLD: usize = 3;
-/// Operations that are remembered, beside the last one.
+/// The maximum length of `status.failedOperations`.
 const KEPT: usize = 20;
 
 impl State {
-    /// Operations that failed: the last one, if it did, and those before it.
+    /// Iterates over the current operation and the earlier failed ones. Callers filter by outcome.
     fn failed(&self) -> impl Iterator<Item = (&OperationStatus, Operation)> {
         let last = self.status.operation.iter();
         let failed = last.chain(&self.status.failed_operations);
         failed.filter_map(|one| Some((one, read(one)?)))
     }
 
-    /// Why operations failed, with the fields that they were about: those of them that are wanted.
+    /// Returns a message with the fields and the error of each failed operation that the predicate accepts.
     pub fn failure(&self, is_wanted: impl Fn(&Operation) -> bool) -> Option<String> {
         let told = self
             .failed()
@@ -52,8 +52,8 @@ impl State {
         (!told.is_empty()).then(|| told.join("; "))
     }
 
-    /// Makes room for an operation: another one that failed is kept for later. How often this one failed before, and since when
-    /// the cloud refuses it as busy.
+    /// Clears `status.operation` for `request`, moving a different failed operation to `status.failedOperations`. Returns the
+    /// number of earlier failures of `request`, and since when the cloud has been rejecting it as busy.
     pub fn set_aside(&mut self, request: &Value) -> (i64, Option<String>) {
         let last = self.status.operation.take();
         let same = last
@@ -73,11 +73,11 @@ impl State {
         (failures, refused_since)
     }
 
-    /// Operations that failed in a cloud that shows what they asked for all the same: until it is asked again, it stays ill.
+    /// Returns failed operations whose values the cloud reports as applied. The resource stays failed until they are resent.
     pub fn unfinished(&self, seen: &Observation) -> Vec<Operation> {
         let failed = self.failed().filter(|(one, _)| one.outcome == FAILED);
         let failed = failed.map(|(_, operation)| match operation {
-            // What AKS could not make is there all the same, and is made when it is asked for as it is.
+            // A resource that AKS failed to create still exists, and an update without changes completes it.
             Operation::CreateCluster { .. } if self.provider == Provider::Aks => {
                 Operation::UpdateCluster {
                     call: "cluster".into(),
@@ -109,7 +109,7 @@ impl State {
         unfinished.collect()
     }
 
-    /// How long an operation has yet to wait because the same one failed lately.
+    /// Returns the remaining backoff of an operation that failed recently.
     pub fn holds_back(&self, operation: &Operation, now: Timestamp) -> Option<Duration> {
         let mut failed = self.failed();
         let (known, _) = failed.find(|(_, known)| known == operation)?;

@@ -1,4 +1,4 @@
-//! The object of a pass, and its status as it is to become.
+//! The HostedCluster that is being reconciled, and the status that is built for it.
 
 use std::time::Duration;
 
@@ -21,17 +21,17 @@ use crate::{
     provider::{Activity, Observation},
 };
 
-/// For how long a cloud may answer reads as if an operation that succeeded, or an edit in its console, had not been.
+/// How long a cloud's eventually consistent reads may miss a completed operation or a console edit.
 const LAG: SignedDuration = SignedDuration::from_secs(30);
 
-/// For how long a request for a cluster may still be carried out whose answer was lost.
+/// How long after a lost response the cloud may still execute a create request.
 const LATE: SignedDuration = SignedDuration::from_mins(5);
 
-/// The reason of a condition for what runs longer than it should.
+/// The reason of the Updating condition when an operation takes too long.
 const OVERDUE: &str = "Overdue";
-/// Conflicts that a condition tells of one by one.
+/// The maximum number of conflicts that a condition message lists.
 const CONFLICTS_TOLD: usize = 5;
-/// Requests for a cluster that are remembered.
+/// The maximum number of create request tokens in `status.asked`.
 const REQUESTS_KEPT: usize = 20;
 
 pub(super) struct State {
@@ -62,12 +62,12 @@ impl State {
         self.config()["imported"] == true
     }
 
-    /// Whether it is made here, and its config was not yet filled in from the cloud.
+    /// Returns whether the cluster is not imported and its config has not been filled in from the cloud yet.
     pub fn is_new(&self) -> bool {
         self.synced_spec().is_null() && !self.is_imported()
     }
 
-    /// Whether the cluster in the cloud is this object's to change: it was imported, or made for it.
+    /// Returns whether this object may change the cluster, because it imported or created it.
     pub fn is_ours(&self) -> bool {
         self.is_imported() || self.status.has_made(self.provider)
     }
@@ -84,7 +84,7 @@ impl State {
         self.annotation(ALLOW_LAST_POOL) == Some("true")
     }
 
-    /// What was asked for here until now is known; an edit that was not known yet counts from `now`.
+    /// Records the observed generation and refresh request. A new generation sets `lastEditTime` to `now`.
     pub fn saw_request(&mut self, now: Timestamp) {
         let generation = self.object["metadata"]["generation"].as_i64();
         if self.status.observed_generation != generation {
@@ -93,19 +93,19 @@ impl State {
         self.saw_own_edit();
     }
 
-    /// The object was written by this loop.
+    /// Records the observed generation and refresh request without counting a user's edit.
     pub fn saw_own_edit(&mut self) {
         self.status.last_refresh_request = self.annotation(REFRESH).map(str::to_owned);
         self.status.observed_generation = self.object["metadata"]["generation"].as_i64();
     }
 
-    /// How long reads of the cloud may still be from before the last edit here.
+    /// Returns for how much longer reads of the cloud may predate the last edit of the spec.
     pub fn edit_settles(&self, now: Timestamp) -> Option<Duration> {
         let edited = self.status.last_edit_time.as_ref()?;
         left(edited.parse::<Timestamp>().ok()? + LAG, now)
     }
 
-    /// Adds a finalizer; true when it was not there.
+    /// Adds a finalizer and returns whether it was missing.
     pub fn hold(&mut self, finalizer: &str) -> bool {
         let list = &mut self.object["metadata"]["finalizers"];
         if !list.is_array() {
@@ -139,7 +139,7 @@ impl State {
         synced.unwrap_or(&Value::Null)
     }
 
-    /// Whether the cluster, as far as it is known, is in this account.
+    /// Returns whether the cluster is in this account. An unknown account on either side matches.
     pub fn is_in(&self, account: &str) -> bool {
         let known = self.known_account();
         known.is_empty() || account.is_empty() || known.eq_ignore_ascii_case(account)
@@ -150,7 +150,7 @@ impl State {
         status.map_or("", |status| status.account.as_str())
     }
 
-    /// The cluster is made anew, in this account.
+    /// Resets the provider status for a cluster that is about to be created in this account.
     pub fn begin_in(&mut self, account: String) {
         *self.of_provider_mut() = ProviderStatus {
             account,
@@ -158,7 +158,7 @@ impl State {
         };
     }
 
-    /// The cloud has nothing of the cluster that was asked for: after a while one that shows up is somebody else's.
+    /// Clears `status.created` once the last request is too old to take effect, so that a later cluster is not claimed.
     pub fn was_not_made(&mut self, now: Timestamp) {
         let asked = self.status.operation.as_ref();
         let asked = asked.and_then(|standing| standing.started.parse::<Timestamp>().ok());
@@ -167,7 +167,7 @@ impl State {
         }
     }
 
-    /// The cluster is asked for with this token.
+    /// Records the token of a create request.
     pub fn asks(&mut self, token: &str) {
         self.status.created.get_or_insert_with(|| token.to_owned());
         let asked = &mut self.status.asked;
@@ -177,14 +177,14 @@ impl State {
         }
     }
 
-    /// A cluster that tells a request of ours was made by it, however late.
+    /// Claims a cluster that reports the token of one of this object's create requests, however late it appears.
     pub fn recognize(&mut self, seen: &Observation) {
         if !self.is_ours() && self.status.asked.contains(&seen.made_by) {
             self.status.created = Some(seen.made_by.clone());
         }
     }
 
-    /// Whether this is not the cluster that was made here, but one that somebody made under its name since.
+    /// Returns whether the cluster that this object created was replaced by another of the same name.
     pub fn is_replaced(&self, seen: &Observation) -> bool {
         let status = self.status.of(self.provider);
         let known = status.map_or("", |status| status.instance.as_str());
@@ -194,7 +194,7 @@ impl State {
             && known != seen.instance
     }
 
-    /// Nothing was made here, and nothing is known.
+    /// Drops all status about the cluster, including the record that this object created it.
     pub fn forget(&mut self) {
         let before = std::mem::take(&mut self.status);
         self.status = HostedClusterStatus {
@@ -220,7 +220,7 @@ impl State {
         self.show();
     }
 
-    /// What people are shown: what is known of the cloud under what the config has.
+    /// Updates `status.effectiveSpec`.
     fn show(&mut self) {
         let upstream = self.upstream().cloned().unwrap_or_default();
         let fields = self.provider.fields();
@@ -228,13 +228,13 @@ impl State {
         self.status.effective_spec = Some(shown);
     }
 
-    /// Takes over what a merge came to; the conflicts that were not there before come back. Another value of the cloud's is no
-    /// news of a leaf that is held already: a pool that scales itself has one after the other.
+    /// Copies a merge result into the status and returns the new conflicts. A known conflict is not new when only its upstream
+    /// value changed, because the size of an autoscaling pool changes constantly.
     pub fn merged(&mut self, outcome: &Outcome) -> Vec<Difference> {
         if self.unsettled().is_some()
             && let Some(standing) = &mut self.status.operation
         {
-            // What it did is in the base from now on.
+            // The base now includes the operation's changes.
             standing.settled = true;
         }
         self.of_provider_mut().synced_spec = Some(outcome.synced.clone());
@@ -255,7 +255,7 @@ impl State {
             .collect()
     }
 
-    /// Phase and conditions after a merge. `wanted` is what is to be sent, now or later.
+    /// Sets the phase and conditions after a merge. `pending` has the operations to send now or later.
     pub fn standing(
         &mut self,
         plan: &Plan,
@@ -269,7 +269,7 @@ impl State {
                 drift.reason.clone_from(why);
             }
         }
-        // What is not wanted any more is not tried again.
+        // Failed operations that are not in the plan any more are not retried.
         let failed = std::mem::take(&mut self.status.failed_operations);
         let kept = failed
             .into_iter()
@@ -291,7 +291,11 @@ impl State {
                 told.push(format!("and {} more", conflicts - CONFLICTS_TOLD));
             }
             let told = told.join("; ");
-            ("True", "ChangedOnBothSides", format!("left alone: {told}"))
+            (
+                "True",
+                "ChangedOnBothSides",
+                format!("not synced until the conflict is resolved: {told}"),
+            )
         };
         self.condition("Conflicted", status, reason, &message, now);
         if let Activity::Failed(words) = &seen.activity {
@@ -307,36 +311,36 @@ impl State {
         } else if conflicts > 0 {
             self.synced(false, "Conflict", &message, now);
         } else {
-            self.synced(true, "InStep", "config and cloud agree", now);
+            self.synced(true, "InStep", "the spec and the cloud are in sync", now);
         }
     }
 
-    /// The operation that was written last, when it can be read.
+    /// Returns the last stored operation, if it can be decoded.
     pub fn operation(&self) -> Option<Operation> {
         read(self.status.operation.as_ref()?)
     }
 
-    /// The last operation, if it succeeded and what it did is not in the base yet.
+    /// Returns the last operation if it succeeded and the base does not include its changes yet.
     pub fn unsettled(&self) -> Option<Operation> {
         let standing = self.status.operation.as_ref()?;
         let is = standing.outcome == SUCCEEDED && !standing.settled;
         is.then(|| self.operation()).flatten()
     }
 
-    /// Whether it is open what became of the last operation.
+    /// Returns whether the last operation is unfinished or not yet in the base.
     pub fn is_open(&self) -> bool {
         let standing = self.status.operation.as_ref();
         standing.is_some_and(|standing| standing.outcome.is_empty()) || self.unsettled().is_some()
     }
 
-    /// How long ago the cloud was last read.
+    /// Returns the time since the cloud was last read.
     pub fn unread_for(&self, now: Timestamp) -> SignedDuration {
         let read = self.status.last_refresh_time.as_ref();
         let read = read.and_then(|time| time.parse::<Timestamp>().ok());
         read.map_or(SignedDuration::MAX, |read| now.duration_since(read))
     }
 
-    /// Whether reads may still be from before the end of the last operation.
+    /// Returns whether reads of the cloud may still predate the end of the last operation.
     pub fn may_lag(&self, now: Timestamp) -> bool {
         let ended = self.status.operation.as_ref();
         let ended = ended.and_then(|standing| standing.finished.as_ref()?.parse().ok());
@@ -366,14 +370,14 @@ impl State {
         self.condition("Updating", status, reason, what, now);
     }
 
-    /// Since when something runs.
+    /// Returns when the Updating condition became True, or `now` if it is not True.
     pub fn updating_since(&self, now: Timestamp) -> Timestamp {
         let updating = condition::find(&self.status.conditions, "Updating");
         let updating = updating.filter(|updating| updating.status == "True");
         updating.map_or(now, |updating| updating.last_transition_time.0)
     }
 
-    /// Something runs for too long; true when that is news.
+    /// Marks the running operation as overdue and returns whether it was not marked before.
     pub fn overdue(&mut self, message: &str, now: Timestamp) -> bool {
         let before = condition::find(&self.status.conditions, "Updating");
         let is_news = before.is_none_or(|before| before.reason != OVERDUE);
@@ -381,7 +385,7 @@ impl State {
         is_news
     }
 
-    /// Whether the credential is known to be no good.
+    /// Returns whether the CredentialsValid condition is False.
     pub fn is_refused(&self) -> bool {
         condition::find(&self.status.conditions, "CredentialsValid")
             .is_some_and(|valid| valid.status == "False")
@@ -405,7 +409,7 @@ impl State {
     }
 }
 
-/// The time until `then`, if it has not come.
+/// Returns the time until `then`, if it is in the future.
 pub(super) fn left(then: Timestamp, now: Timestamp) -> Option<Duration> {
     let left = Duration::try_from(now.duration_until(then)).ok();
     left.filter(|left| !left.is_zero())

@@ -1,5 +1,5 @@
-//! A cloud that takes its time: one operation at a time, known by its token, refused when it was decided upon something
-//! that is not so any more.
+//! A model cloud with asynchronous operations. It runs one at a time, identifies it by its token, and rejects a request that
+//! was planned from an outdated revision.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ pub enum Fate {
 
 pub struct Cloud {
     pub upstream: Value,
-    /// What was there at each revision, for reads that come late.
+    /// The upstream config at each revision, for stale reads.
     pub history: Vec<Value>,
     pub running: Option<(u64, Operation)>,
     pub known: BTreeMap<u64, Fate>,
@@ -47,7 +47,7 @@ impl Cloud {
         self.history.len() - 1
     }
 
-    /// False: the precondition does not hold, or something runs.
+    /// Starts an operation. Returns false if the precondition fails or another operation is running.
     pub fn start(&mut self, token: u64, operation: Operation, seen: usize) -> bool {
         let is_new = !self.known.contains_key(&token);
         assert!(is_new, "token {token} was sent twice");
@@ -60,7 +60,7 @@ impl Cloud {
         true
     }
 
-    /// What runs is over.
+    /// Ends the running operation.
     pub fn finish(&mut self, well: bool) {
         let Some((token, operation)) = self.running.take() else {
             return;
@@ -80,7 +80,7 @@ impl Cloud {
         for change in operation.changes() {
             let path = change.path.to_string();
             let leaf = LEAVES.iter().position(|leaf| leaf.path == path);
-            let leaf = leaf.unwrap_or_else(|| panic!("{path} is nobody's edit"));
+            let leaf = leaf.unwrap_or_else(|| panic!("{path} was never edited"));
             let to = change.to.as_ref().unwrap_or(&Value::Null);
             self.edit(|upstream| set(upstream, leaf, to));
         }

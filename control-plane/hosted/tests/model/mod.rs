@@ -1,10 +1,10 @@
-//! Random schedules of edits here, edits in the cloud, refreshes, stale reads, operations that take their time or fail,
-//! crashes and lost answers. At the end every edit is in force on both sides, overwritten by a later edit of the same
-//! leaf, or listed as a conflict; and no leaf with d = b was ever in a request. The same edits go through a model of
-//! Rancher's rule, which works on whole top-level fields and has no base.
+//! Randomized model test of the merge. Schedules mix spec edits, cloud edits, refreshes, stale reads, slow or failing
+//! operations, crashes and lost responses. At the end, every edit must be applied on both sides, overwritten by a later edit
+//! of the same leaf, or listed as a conflict, and no request may have contained a leaf whose desired value equals its base.
+//! The same edits also run through a baseline without a merge base, to check that the schedules can lose edits at all.
 //!
-//! `EVENKEEL_SCHEDULES=1000000 cargo test --release -p evenkeel-hosted --test integration model:: -- --nocapture` runs many, and
-//! `EVENKEEL_SEED=7` that one alone.
+//! `EVENKEEL_SCHEDULES=1000000 cargo test --release -p evenkeel-hosted --test integration model:: -- --nocapture` runs more
+//! schedules, and `EVENKEEL_SEED=7` runs a single one.
 
 mod cloud;
 mod ours;
@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use world::{Edit, LEAVES, Made, Random, Side, get};
 
-/// The edits of one leaf that were made last on each side, and the order.
+/// The last edit of one leaf on each side, and the later of the two.
 #[derive(Default)]
 struct Last {
     here: Option<Value>,
@@ -38,7 +38,7 @@ fn last_edits(edits: &[Edit]) -> BTreeMap<usize, Last> {
     last
 }
 
-/// Edits that are neither in force, nor overwritten by a later edit, nor shown as a conflict.
+/// Returns the edits that are not applied, overwritten by a later edit, or reported as a conflict.
 fn lost(edits: &[Edit], config: &Value, upstream: &Value, conflicts: &[String]) -> Vec<String> {
     let mut lost = Vec::new();
     for (leaf, last) in last_edits(edits) {
@@ -53,20 +53,20 @@ fn lost(edits: &[Edit], config: &Value, upstream: &Value, conflicts: &[String]) 
         };
         if !fine {
             lost.push(format!(
-                "{path}: {side:?} {latest}, but here {d} and there {u}"
+                "{path}: {side:?} {latest}, but the spec has {d} and the cloud has {u}"
             ));
         }
     }
     lost
 }
 
-/// What schedules came to.
+/// Totals over all schedules.
 #[derive(Default)]
 struct Sum {
     edits: usize,
     conflicts: usize,
     requests: usize,
-    /// Edits that Rancher's rule lost.
+    /// The number of edits that the baseline lost.
     theirs: usize,
 }
 
@@ -86,7 +86,7 @@ fn run(seed: u64, sum: &mut Sum) {
     missing.extend(made.pool.lost(here, there, &shown));
     assert!(
         missing.is_empty(),
-        "seed {seed}: {missing:#?}\n{made:#?}\nhere {here:#}\nthere {there:#}"
+        "seed {seed}: {missing:#?}\n{made:#?}\nspec {here:#}\ncloud {there:#}"
     );
     sum.edits += made.numbers;
     sum.conflicts += shown.len();
@@ -98,7 +98,7 @@ fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
-/// Both sides add the group, the console deletes its own and adds another, and the one here is taken back.
+/// Both sides add the group, the console deletes and re-adds its own, and the group is then removed from the spec.
 #[test]
 fn taking_back_a_group_that_never_arrived_leaves_the_one_from_the_console() {
     run(19_634, &mut Sum::default());
@@ -116,11 +116,11 @@ fn no_edit_is_lost() {
         run(seed, &mut sum);
     }
     println!(
-        "{schedules} schedules, {} edits, {} requests: 0 lost and {} shown as conflicts; Rancher's rule lost {}",
+        "{schedules} schedules, {} edits, {} requests: 0 lost and {} shown as conflicts; the baseline without a merge base lost {}",
         sum.edits, sum.requests, sum.conflicts, sum.theirs
     );
     assert!(
         schedules == 1 || sum.requests > 0 && sum.conflicts > 0 && sum.theirs > 0,
-        "the schedules exercise something"
+        "the schedules must cause requests, conflicts, and lost edits in the baseline"
     );
 }

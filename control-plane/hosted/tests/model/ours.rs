@@ -1,4 +1,4 @@
-//! The loop, with everything that it keeps between two turns.
+//! A model of the reconciler, with the state that it persists between reconciles.
 
 use evenkeel_hosted::{
     merge::{Input, Outcome, merge, settle},
@@ -17,14 +17,14 @@ use crate::model::{
 pub struct Ours {
     pub config: Value,
     pub synced: Value,
-    /// Written before the call: its token.
+    /// The token of the operation in flight, stored before the request is sent.
     pending: Option<u64>,
-    /// The last operation that was written, and whether it succeeded.
+    /// The last stored operation, and whether it succeeded.
     last: Option<(Operation, bool)>,
     tokens: u64,
-    /// The revision of the last reading.
+    /// The cloud revision of the last read.
     seen: usize,
-    /// The cloud's revision when the config was edited last.
+    /// The cloud revision at the last edit of the spec.
     edited: usize,
     pub cloud: Cloud,
 }
@@ -43,7 +43,7 @@ impl Ours {
         }
     }
 
-    /// Whether both sides agreed that the leaf is there, and will when the last operation succeeded.
+    /// Returns whether the base has the leaf and will still have it if the last operation succeeds.
     pub fn agrees_on(&self, leaf: usize) -> bool {
         let operations = self.last.iter().map(|(operation, _)| operation);
         let mut changes = operations.flat_map(Operation::changes);
@@ -52,14 +52,14 @@ impl Ours {
                 .any(|change| change.path.to_string() == LEAVES[leaf].path && change.to.is_none())
     }
 
-    /// An edit here.
+    /// Edits the spec.
     pub fn edit(&mut self, edit: impl Fn(&mut Value)) {
         edit(&mut self.config);
         self.edited = self.cloud.revision();
     }
 
-    /// The loop knows by the time that passed whether a reading is from after the last edit; now and then it takes one
-    /// that is for one that may not be.
+    /// Runs the merge. The real reconciler infers from elapsed time whether a read is newer than the last edit, so the model
+    /// sometimes treats a fresh read as possibly stale.
     fn merge(&self, upstream: &Value, seen: usize) -> Outcome {
         let is_cautious = (seen + self.edited).is_multiple_of(3);
         merge(&Input {
@@ -73,7 +73,7 @@ impl Ours {
         })
     }
 
-    /// Whether an operation of ours keeps the loop from deciding.
+    /// Polls the pending operation and returns whether a running operation blocks the reconcile.
     fn waits(&mut self) -> bool {
         if let Some(token) = self.pending {
             if self.cloud.known.get(&token) == Some(&Fate::Running) {
@@ -84,7 +84,7 @@ impl Ours {
                 *fate = succeeded;
             }
             self.pending = None;
-            // The cloud is read after it was asked about the operation.
+            // The reconciler reads the cloud after it polls the operation.
             self.seen = self.cloud.revision();
         }
         self.cloud.running.is_some()
@@ -113,11 +113,11 @@ impl Ours {
         for change in operation.iter().flat_map(Operation::changes) {
             let path = change.path.to_string();
             let leaf = LEAVES.iter().position(|leaf| leaf.path == path);
-            let leaf = leaf.unwrap_or_else(|| panic!("{path} is nobody's edit"));
+            let leaf = leaf.unwrap_or_else(|| panic!("{path} was never edited"));
             assert_ne!(
                 get(&self.config, leaf),
                 get(&self.synced, leaf),
-                "{path} is in a request although d = b"
+                "{path} is in a request although its desired value equals its base"
             );
         }
         operation
@@ -137,7 +137,7 @@ impl Ours {
         }
     }
 
-    /// A turn. Between the reading and the sending the console may edit.
+    /// Runs one reconcile. A console edit may come between the read and the request.
     pub fn turn(&mut self, random: &mut Random) {
         if self.waits() {
             return;
@@ -155,8 +155,8 @@ impl Ours {
         self.send(operation, seen);
     }
 
-    /// A turn whose reading is from before the latest changes, though not from before the last one that was decided upon;
-    /// its request does not pass the precondition.
+    /// Runs a reconcile on a stale read that is no older than the previous read. If the cloud has changed since, the request
+    /// fails its precondition.
     pub fn stale_turn(&mut self, random: &mut Random) {
         if self.waits() {
             return;
@@ -170,7 +170,7 @@ impl Ours {
         }
     }
 
-    /// A turn that is cut off after the intent was written: before the call, or after it and before the answer.
+    /// Runs a reconcile that crashes after storing the operation, either before the request or before the response.
     pub fn crash(&mut self, random: &mut Random) {
         if self.waits() {
             return;
@@ -184,7 +184,7 @@ impl Ours {
         }
     }
 
-    /// Until nothing is left to do.
+    /// Reconciles until nothing is left to do.
     pub fn settle(&mut self) {
         let mut random = Random::new(1);
         for _ in 0..60 {
@@ -195,7 +195,7 @@ impl Ours {
                 break;
             }
         }
-        assert!(!self.waits(), "something still runs");
+        assert!(!self.waits(), "an operation is still running");
         let outcome = self.merge(&self.cloud.upstream, self.cloud.revision());
         let is_still =
             outcome.pushes.is_empty() && outcome.create.is_empty() && outcome.delete.is_empty();

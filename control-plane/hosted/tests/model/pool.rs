@@ -1,18 +1,18 @@
-//! A node group that comes and goes on both sides, and what is to be left of every edit in it.
+//! Tracks a node group that both sides add, edit and delete, and checks which of those edits must survive.
 
 use serde_json::{Value, json};
 
 use crate::model::world::{LEAVES, Side, get};
 
 pub const NAME: &str = "z";
-/// Where it is; its leaves begin with this.
+/// The path of the group, which is the prefix of its leaves' paths.
 pub const PATH: &str = "nodeGroups[z]";
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum What {
     Added,
     Deleted,
-    /// One of [`LEAVES`] in it.
+    /// An edit of one of the group's [`LEAVES`].
     Set(usize, Value),
 }
 
@@ -20,9 +20,9 @@ pub enum What {
 struct Edit {
     side: Side,
     what: What,
-    /// The other side has had it.
+    /// Whether the edit has reached the other side.
     known: bool,
-    /// Whoever made a later edit knew it, and undid it.
+    /// Whether a later edit knowingly undid this one.
     over: bool,
 }
 
@@ -43,7 +43,7 @@ pub fn remove(config: &mut Value, name: &str) {
     groups.retain(|group| group["nodegroupName"] != name);
 }
 
-/// The places of its leaves.
+/// Returns the indexes of the group's leaves in [`LEAVES`].
 pub fn leaves() -> impl Iterator<Item = usize> {
     (0..LEAVES.len()).filter(|leaf| is_in(*leaf))
 }
@@ -79,7 +79,7 @@ impl Pool {
         });
     }
 
-    /// Whether this side's group is one that it made and that the other side has nothing of: without it all is as before.
+    /// Returns whether this side added the group and none of its edits reached the other side, so deleting it changes nothing.
     fn is_unknown(&self, side: Side) -> bool {
         for edit in self.0.iter().rev().filter(|edit| edit.side == side) {
             match edit.what {
@@ -91,7 +91,7 @@ impl Pool {
         false
     }
 
-    /// Something happened: edits may have got to the other side.
+    /// Marks the edits that have reached the other side.
     pub fn look(&mut self, here: &Value, there: &Value) {
         for edit in &mut self.0 {
             let other = match edit.side {
@@ -102,7 +102,7 @@ impl Pool {
         }
     }
 
-    /// Edits that nobody undid knowingly, and that are neither in force on both sides nor shown as a conflict.
+    /// Returns the edits that were not knowingly undone, yet are neither applied on both sides nor reported as a conflict.
     pub fn lost(&self, here: &Value, there: &Value, conflicts: &[String]) -> Vec<String> {
         let is_shown = |what: &What| {
             let leaf = match what {

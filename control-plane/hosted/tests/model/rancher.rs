@@ -1,5 +1,5 @@
-//! Rancher's rule: a refresh overwrites whole top-level fields of the config unless the config differs from what was last
-//! applied; the operator pushes every field that differs from the cloud.
+//! A baseline sync without a merge base. A refresh overwrites the whole config unless it has unapplied edits, and applying
+//! overwrites the whole cloud state.
 
 use serde_json::Value;
 

@@ -1,4 +1,4 @@
-//! The leaves that are edited, and the events that happen.
+//! The leaves that the model edits, and the random events of a schedule.
 
 use serde_json::{Value, json};
 
@@ -8,19 +8,19 @@ use crate::model::{
     rancher::Rancher,
 };
 
-/// A leaf of an EKS config: its path, and where it is.
+/// A leaf of an EKS config.
 pub struct Leaf {
     pub path: &'static str,
     pub kind: Kind,
 }
 
-/// How a value of it is written and read.
+/// How a leaf's value is read and written.
 pub enum Kind {
-    /// A field at the top, with a number in its value's place.
+    /// A top-level scalar field.
     Top(&'static str),
-    /// A set at the top.
+    /// A top-level set.
     Set(&'static str),
-    /// Two fields at the top that are one leaf.
+    /// Two top-level fields that form an atomic group.
     Pair([&'static str; 2]),
     /// A key of the tags.
     Tag(&'static str),
@@ -30,7 +30,7 @@ pub enum Kind {
     Label(&'static str, &'static str),
 }
 
-/// Two of each shape, so that neighbours are there to be harmed.
+/// Most shapes appear twice, so that damage to a neighbouring leaf is detected.
 pub const LEAVES: &[Leaf] = &[
     Leaf {
         path: "supportType",
@@ -82,7 +82,7 @@ pub const LEAVES: &[Leaf] = &[
     },
 ];
 
-/// Both sides at the start.
+/// Returns the initial config of both sides.
 pub fn start() -> Value {
     json!({
         "imported": false, "displayName": "c", "region": "r",
@@ -100,7 +100,7 @@ fn group<'a>(config: &'a mut Value, name: &str) -> Option<&'a mut Value> {
     groups.find(|group| group["nodegroupName"] == name)
 }
 
-/// The value of a leaf; null when it is absent.
+/// Returns the value of a leaf, or null if it is absent.
 pub fn get(config: &Value, leaf: usize) -> Value {
     let group = |name: &str| {
         let mut list = config["nodeGroups"].as_array().into_iter().flatten();
@@ -116,7 +116,7 @@ pub fn get(config: &Value, leaf: usize) -> Value {
     }
 }
 
-/// Writes a leaf; null takes the key of a map away. A group that is not there has none.
+/// Sets a leaf. Null removes a map key. Does nothing if the leaf's node group does not exist.
 pub fn set(config: &mut Value, leaf: usize, value: &Value) {
     let (holder, key) = match LEAVES[leaf].kind {
         Kind::Top(field) | Kind::Set(field) => (config, field),
@@ -156,7 +156,7 @@ pub struct Edit {
     pub value: Value,
 }
 
-/// A small generator, so that a seed is a schedule for good.
+/// A small random generator, so that a seed always yields the same schedule.
 pub struct Random(u64);
 
 impl Random {
@@ -174,8 +174,8 @@ impl Random {
     }
 }
 
-/// A value that no edit has had before; a key of a map is sometimes taken away, where that is a change. To take away what
-/// both sides agreed, or are about to agree, is not there, is none.
+/// Returns a value that no earlier edit used, or sometimes null to remove a map key. A key is only removed if it is and stays
+/// in the base (`is_there`), because the removal would otherwise be no change.
 fn value(
     random: &mut Random,
     leaf: usize,
@@ -200,21 +200,21 @@ fn value(
     }
 }
 
-/// What was done: edits of leaves, and those of the group that comes and goes.
+/// All edits of a schedule: those of plain leaves, and those of the group that is added and deleted.
 #[derive(Debug, Default)]
 pub struct Made {
     pub edits: Vec<Edit>,
     pub pool: Pool,
-    /// Edits that were tried; each has its own number as its value.
+    /// The number of attempted edits. Each edit uses its number as its value.
     pub numbers: usize,
 }
 
-/// One event, for both models; each edit is made on both or on neither.
+/// Runs one random event. Each edit is applied to both models or to neither.
 pub fn event(random: &mut Random, ours: &mut Ours, rancher: &mut Rancher, made: &mut Made) {
     match random.below(13) {
         side @ 0..=5 => {
             let side = if side < 3 { Side::Here } else { Side::There };
-            // Consoles refuse edits while something runs.
+            // Consoles reject edits while an operation is running.
             if side == Side::Here || ours.cloud.running.is_none() {
                 made.numbers += 1;
                 match random.below(LEAVES.len() + 2) {
@@ -275,7 +275,7 @@ fn edit(
     }
 }
 
-/// Somebody adds the group, or deletes it where it is.
+/// Adds the group on one side, or deletes it if it exists there.
 fn come_or_go(side: Side, ours: &mut Ours, rancher: &mut Rancher, made: &mut Made) {
     let number = made.numbers;
     let go = |config: &mut Value| pool::remove(config, pool::NAME);

@@ -1,4 +1,4 @@
-//! The loop over a cloud that takes its time, and over a ledger that may be cut off at any step.
+//! Tests of the reconciler against a fake asynchronous cloud and a fake store, with a crash possible at any step.
 
 mod world;
 
@@ -35,7 +35,7 @@ fn a_cluster_is_created_and_then_all_is_managed() {
 fn both_edits_survive() {
     let world = Shared::new(&json!({}), Some(there()));
     world.settle();
-    // rancher#29023, rancher-docs#1258: the console changes one field, and somebody here another, before any refresh.
+    // rancher#29023, rancher-docs#1258: one field changes in the console and another in the spec, before any refresh.
     world.console("loggingTypes", json!(["api"]));
     world.edit("supportType", json!("EXTENDED"));
     world.settle();
@@ -58,7 +58,7 @@ fn a_conflict_is_held_and_shown_and_the_rest_goes_on() {
     world.console("supportType", json!("EXTENDED"));
     world.edit("supportType", json!("OTHER"));
     world.edit("tags", json!({"a": "1"}));
-    let told = world.turn().expect("it ends").told;
+    let told = world.turn().expect("the reconcile completes").told;
     assert!(told.iter().any(|told| told.reason == "Conflict"));
     world.settle();
     assert_eq!(world.config("supportType"), "OTHER");
@@ -66,14 +66,14 @@ fn a_conflict_is_held_and_shown_and_the_rest_goes_on() {
     assert_eq!(world.upstream("tags"), json!({"a": "1"}));
     assert_eq!(world.status("/conflicts/0/upstream"), "EXTENDED");
     assert_eq!(world.condition("Conflicted")["status"], "True");
-    // Agreeing with the cloud ends it.
+    // Setting the spec to the cloud's value resolves the conflict.
     world.edit("supportType", json!("EXTENDED"));
     world.settle();
     assert_eq!(world.condition("Conflicted")["status"], "False");
     assert_eq!(world.condition("Synced")["status"], "True");
 }
 
-/// Regression: while a group scaled itself, a size that was wanted here was told of at each change of the cloud's.
+/// A conflict on the size of an autoscaling group causes one event, not one for each change of the upstream size.
 #[test]
 fn a_conflict_is_told_of_once() {
     let group = |size: i64| {
@@ -89,7 +89,7 @@ fn a_conflict_is_told_of_once() {
         let mut told = 0;
         for size in 2..6 {
             world.console("nodeGroups", group(size));
-            let turn = world.turn().expect("it ends");
+            let turn = world.turn().expect("the reconcile completes");
             let conflicts = turn.told.iter().filter(|told| told.reason == "Conflict");
             told += conflicts.count();
             let shown = world.status("/conflicts/0/upstream");
@@ -99,8 +99,8 @@ fn a_conflict_is_told_of_once() {
     }
 }
 
-/// Regression: what only creation decides and the cloud changed all the same was refused with a warning, and taken over without
-/// a word the next time.
+/// A create-only field that changes in the cloud anyway is adopted in the same reconcile, with an Adopted event and no
+/// warning.
 #[test]
 fn what_creation_decided_may_change_in_the_cloud() {
     let mut upstream = there();
@@ -109,14 +109,18 @@ fn what_creation_decided_may_change_in_the_cloud() {
     world.settle();
     assert_eq!(world.config("securityGroups"), json!(["a"]));
     world.console("securityGroups", json!(["b"]));
-    let told = world.turn().expect("it ends").told.into_iter();
+    let told = world
+        .turn()
+        .expect("the reconcile completes")
+        .told
+        .into_iter();
     let told = told.map(|told| told.reason).collect::<Vec<_>>();
     assert_eq!(told, ["Adopted"]);
     assert_eq!(world.config("securityGroups"), json!(["b"]));
     assert_eq!(world.condition("Synced")["status"], "True");
 }
 
-/// Regression: one value of the cloud's that the server did not take kept everything else from being seen to.
+/// An upstream value that fails validation must not block the sync of other fields.
 #[test]
 fn what_the_config_cannot_hold_is_left_alone() {
     let world = Shared::new(&json!({}), Some(there()));
@@ -129,7 +133,7 @@ fn what_the_config_cannot_hold_is_left_alone() {
     assert_eq!(world.status("/conflicts/0/path"), "loggingTypes");
     assert_eq!(
         world.condition("Conflicted")["message"],
-        "left alone: loggingTypes: the config cannot be written as the cloud has it: loggingTypes: odd is none"
+        "not synced until the conflict is resolved: loggingTypes: failed to write the cloud's values to the spec: loggingTypes: unsupported value"
     );
     world.console("loggingTypes", json!(["api"]));
     world.settle();
@@ -137,7 +141,7 @@ fn what_the_config_cannot_hold_is_left_alone() {
     assert_eq!(world.condition("Synced")["status"], "True");
 }
 
-/// Whatever the step at which the process dies, one operation reaches the cloud, and it does.
+/// Exactly one operation reaches the cloud, at whichever step the process crashes.
 #[test]
 fn a_crash_at_any_step() {
     type Prepare = fn(&Shared);
@@ -215,7 +219,7 @@ fn refusals_by_class() {
         assert_eq!(world.taken().len(), sent, "{class:?}");
         assert_eq!(world.upstream("supportType"), "EXTENDED", "{class:?}");
     }
-    // A failure waits for its pause, is shown with the field, and the value stays wanted.
+    // A failed operation waits for its backoff and is reported with its field. The spec keeps the desired value.
     let world = Shared::new(&json!({}), Some(there()));
     world.settle();
     world.edit("supportType", json!("EXTENDED"));
@@ -260,7 +264,7 @@ fn what_is_only_forgotten() {
             "{name}"
         );
     }
-    // Node groups of EKS go first, the console's too.
+    // EKS node groups are deleted first, including those created in the console.
     let mut upstream = there();
     upstream["nodeGroups"] = json!([{"nodegroupName": "a"}, {"nodegroupName": "console"}]);
     let world = Shared::new(&json!({}), Some(upstream));
@@ -271,7 +275,7 @@ fn what_is_only_forgotten() {
     assert_eq!(world.taken(), want);
 }
 
-/// Regression: a cluster that somebody else had made under the name was taken over, and deleted with the object.
+/// An existing cluster of the same name must not be adopted implicitly, or deleted with the object.
 #[test]
 fn somebody_elses_cluster_is_left_alone() {
     let begun = || {
@@ -282,7 +286,7 @@ fn somebody_elses_cluster_is_left_alone() {
         assert_eq!(synced["reason"], "Exists");
         assert_eq!(
             synced["message"],
-            "spec.eksConfig.displayName: a cluster c exists already in r; set imported: true to adopt it"
+            "spec.eksConfig.displayName: cluster c already exists in r; set imported: true to adopt it"
         );
         world
     };
@@ -304,7 +308,7 @@ fn somebody_elses_cluster_is_left_alone() {
     world.settle();
     assert_eq!(world.taken(), ["create the cluster"]);
 
-    // Somebody was quicker by a moment: the request was refused.
+    // Another client created the cluster a moment earlier, so the request was rejected.
     let world = Shared::new(&json!({}), None);
     world.refuse(Class::Exists);
     world.turn();
@@ -315,7 +319,7 @@ fn somebody_elses_cluster_is_left_alone() {
     assert!(world.taken().is_empty(), "{:?}", world.taken());
 }
 
-/// Regression: while an operation ran, for hours perhaps, nobody saw what the cloud showed.
+/// The status must keep showing the cloud's state during an operation, which can take hours.
 #[test]
 fn the_cloud_is_read_while_an_operation_runs() {
     let world = Shared::new(&json!({}), Some(there()));
@@ -346,7 +350,7 @@ fn the_cloud_is_read_while_an_operation_runs() {
     assert_eq!(world.taken(), ["update upgradePolicy"]);
 }
 
-/// Regression: an operation that the cloud never ended was asked after every 15 seconds for ever, and nobody was told
+/// An operation that never ends must be reported once as overdue and then polled less often
 /// (eks-operator#82, rancher#32707).
 #[test]
 fn an_operation_that_never_ends_is_told_of() {
@@ -357,7 +361,7 @@ fn an_operation_that_never_ends_is_told_of() {
     world.0.lock().taken[0].2 = 10;
     let at = |time: &str| {
         world.0.lock().now = time.parse().expect("a time");
-        let turn = world.turn().expect("it ends");
+        let turn = world.turn().expect("the reconcile completes");
         let told = turn.told.into_iter().map(|told| told.reason);
         (turn.again, told.collect::<Vec<_>>())
     };
@@ -369,15 +373,15 @@ fn an_operation_that_never_ends_is_told_of() {
     assert_eq!(updating["reason"], "Overdue");
     assert_eq!(
         updating["message"],
-        "update upgradePolicy: runs since 2026-01-02T03:04:05Z, and 1 h are more than enough"
+        "update upgradePolicy: running since 2026-01-02T03:04:05Z, longer than the expected 1 h; check the operation in the cloud"
     );
     world.settle();
     assert_eq!(world.condition("Updating")["status"], "False");
     assert_eq!(world.upstream("supportType"), "EXTENDED");
 }
 
-/// Regression: some clouds have one code for what is busy and for what they will never do. That was asked for every 30 seconds for
-/// ever, and nobody was told why.
+/// Some clouds use one error code for both "busy" and permanent errors. Such a rejection must eventually be reported as a
+/// failure and back off.
 #[test]
 fn a_cloud_that_is_always_busy_is_told_of() {
     let world = Shared::new(&json!({}), Some(there()));
@@ -386,7 +390,7 @@ fn a_cloud_that_is_always_busy_is_told_of() {
     let at = |time: &str| {
         world.refuse(Class::Busy);
         world.0.lock().now = time.parse().expect("a time");
-        let turn = world.turn().expect("it ends");
+        let turn = world.turn().expect("the reconcile completes");
         let told = turn.told.into_iter().map(|told| told.reason);
         (turn.again, told.collect::<Vec<_>>())
     };
@@ -399,7 +403,7 @@ fn a_cloud_that_is_always_busy_is_told_of() {
     assert_eq!(at("2026-01-02T03:15:05Z"), (minutes(2), failed));
     assert_eq!(
         world.condition("Synced")["message"],
-        "supportType: SomeCode: the cloud's own words"
+        "supportType: SomeCode: message from the cloud"
     );
     world.0.lock().now = "2026-01-02T03:17:05Z".parse().expect("a time");
     world.settle();
@@ -407,8 +411,8 @@ fn a_cloud_that_is_always_busy_is_told_of() {
     assert_eq!(world.condition("Synced")["status"], "True");
 }
 
-/// Regression: a credential of another account shows no cluster of the name, and its object went while it ran on; or it shows
-/// another one, which went in its place.
+/// With a credential of another account, a missing cluster must not release the finalizer, and a cluster of the same name must
+/// not be deleted.
 #[test]
 fn another_account_says_nothing() {
     for upstream in [None, Some(there())] {
@@ -424,7 +428,7 @@ fn another_account_says_nothing() {
         world.settle();
         assert!(world.taken().is_empty(), "{:?}", world.taken());
         let finalizers = world.0.lock().object["metadata"]["finalizers"].clone();
-        assert_ne!(finalizers, json!([]), "it is held");
+        assert_ne!(finalizers, json!([]), "the finalizer stays");
         {
             let mut world = world.0.lock();
             (world.account, world.upstream) = ("ours".into(), ours);
@@ -434,7 +438,7 @@ fn another_account_says_nothing() {
     }
 }
 
-/// Regression: the cluster that was made here is gone, and somebody made another one of its name: that one was taken for it.
+/// A cluster that replaced the created one under the same name does not belong to the object.
 #[test]
 fn a_cluster_that_took_the_place_of_ours_is_left_alone() {
     for is_deleted in [false, true] {
@@ -456,7 +460,7 @@ fn a_cluster_that_took_the_place_of_ours_is_left_alone() {
     }
 }
 
-/// Regression: a cluster that somebody made while a change of ours ran in the one before it was taken for ours after that.
+/// A replacement must also be detected if it happens while an operation is running.
 #[test]
 fn a_cluster_may_be_replaced_while_an_operation_runs() {
     let world = Shared::new(&json!({}), Some(there()));
@@ -477,8 +481,8 @@ fn a_cluster_may_be_replaced_while_an_operation_runs() {
     assert_eq!(world.taken(), ["update upgradePolicy"], "it is not deleted");
 }
 
-/// Regression: after a request that never reached the cloud, whatever was made under the name later counted as made here, and
-/// would have gone with the object.
+/// A create request that never reached the cloud must not make the object own, and later delete, a cluster that appears
+/// under the same name.
 #[test]
 fn what_was_asked_for_in_vain_makes_nothing_ours() {
     type Case = fn(&Shared);
@@ -488,7 +492,7 @@ fn what_was_asked_for_in_vain_makes_nothing_ours() {
         world.now = time.parse().expect("a time");
     };
     let table: [(_, Case); 2] = [
-        ("the process was away for long", |_| {}),
+        ("the process was down for a long time", |_| {}),
         ("the next request was refused", |world| {
             world.refuse(Class::Invalid);
             world.turn();
@@ -497,8 +501,14 @@ fn what_was_asked_for_in_vain_makes_nothing_ours() {
     for (name, happens) in table {
         let world = Shared::new(&json!({}), None);
         world.0.lock().steps = Some(5);
-        assert!(world.turn().is_none(), "{name}: it dies before it sends");
-        assert!(!world.status("/created").is_null(), "{name}: it is written");
+        assert!(
+            world.turn().is_none(),
+            "{name}: the process crashes before the request is sent"
+        );
+        assert!(
+            !world.status("/created").is_null(),
+            "{name}: status.created is stored"
+        );
         world.0.lock().steps = None;
         happens(&world);
         later(&world, "2026-01-02T04:04:05Z");
@@ -508,13 +518,16 @@ fn what_was_asked_for_in_vain_makes_nothing_ours() {
     }
 }
 
-/// Regression: a request whose answer was lost was carried out after the next one had been refused. The cluster was taken for
-/// somebody else's, and would have outlived its object.
+/// A create request with a lost response may be executed after its retry was rejected. The object must still own the cluster
+/// and delete it.
 #[test]
 fn a_request_that_is_carried_out_late_makes_our_cluster() {
     let world = Shared::new(&json!({}), None);
     world.0.lock().steps = Some(5);
-    assert!(world.turn().is_none(), "nobody knows whether it was sent");
+    assert!(
+        world.turn().is_none(),
+        "the process crashes before the request is sent"
+    );
     world.0.lock().steps = None;
     world.refuse(Class::Invalid);
     world.turn();
@@ -534,14 +547,14 @@ fn a_request_that_is_carried_out_late_makes_our_cluster() {
     assert_eq!(world.taken(), ["delete the cluster"]);
 }
 
-/// Regression: a creation that one account had refused kept the object from another one.
+/// After one account rejects the creation, a credential for another account may be used.
 #[test]
 fn another_account_may_be_tried_while_nothing_was_made() {
     let world = Shared::new(&json!({}), None);
     world.0.lock().account = "poor".into();
     world.refuse(Class::Quota);
     world.turn();
-    // It waits for its next attempt.
+    // The operation is in backoff.
     world.turn();
     {
         let mut world = world.0.lock();
@@ -553,8 +566,8 @@ fn another_account_may_be_tried_while_nothing_was_made() {
     assert_eq!(world.condition("Synced")["status"], "True");
 }
 
-/// Whatever the step at which the process dies, and whether the answer is lost or not: a cluster that was made here is ours,
-/// and goes with its object.
+/// The object owns and later deletes the cluster that it created, at whichever step the process crashes, and even if the
+/// response is lost.
 #[test]
 fn a_cluster_that_was_made_here_stays_ours() {
     for is_lost in [false, true] {
@@ -596,7 +609,7 @@ fn a_cloud_without_a_client() {
     let now = world.0.lock().now;
     let mut ledger = world.clone();
     let (_, ended) = block_on(turn(object, Err(error), &mut ledger, "t", now));
-    ended.expect("it is written");
+    ended.expect("the status is written");
     assert_eq!(world.condition("CredentialsValid")["status"], "False");
     world.settle();
     assert_eq!(world.condition("CredentialsValid")["status"], "True");

@@ -1,4 +1,4 @@
-//! A cloud that takes its time, and a ledger that may be cut off at any step.
+//! A fake asynchronous cloud and a fake store, which can simulate a crash of the process at any step.
 
 use std::sync::Arc;
 
@@ -12,32 +12,32 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-/// What there is besides the pass: the stored object, the cloud, and how many more steps are taken before a crash.
+/// The reconciler's environment: the stored object, the cloud, and the number of steps until a crash.
 #[derive(Default)]
 pub struct World {
     pub object: Value,
     pub version: u64,
     pub upstream: Option<Value>,
-    /// Which cluster of its name it is.
+    /// The ID that distinguishes clusters of the same name.
     pub instance: String,
-    /// The token of the request that made it, as it tells it.
+    /// The creation token that the cluster reports.
     pub made_by: String,
-    /// Whose credential is used.
+    /// The account of the credential.
     pub account: String,
-    /// The operations that the cloud took: token, operation, polls that are left.
+    /// The operations that the cloud accepted: the token, the operation, and the polls until it completes.
     pub taken: Vec<(String, Operation, usize)>,
-    /// Tokens of those that have had their effect.
+    /// The tokens of the completed operations.
     pub done: Vec<String>,
-    /// What the next request is answered with.
+    /// The error to return for the next operation.
     pub refusal: Option<CloudError>,
-    /// Steps before everything ends; `None`: it never does.
+    /// The number of steps until the crash, or `None` for no crash.
     pub steps: Option<usize>,
     pub turns: u64,
     pub now: Timestamp,
 }
 
 impl World {
-    /// One step of the process; false: it is dead.
+    /// Counts one step. Returns false if the process has crashed.
     fn step(&mut self) -> bool {
         match &mut self.steps {
             None => true,
@@ -153,7 +153,7 @@ impl Cloud for Shared {
             .taken
             .iter_mut()
             .find(|(token, ..)| token == id)
-            .expect("it is known");
+            .expect("the operation was started");
         let answer = if taken.2 > 0 {
             taken.2 -= 1;
             Progress::Running(None)
@@ -208,7 +208,7 @@ impl Ledger for Shared {
         if object["metadata"]["resourceVersion"] != world.object["metadata"]["resourceVersion"] {
             return async { Err(WriteError::Overtaken) }.boxed();
         }
-        // The server takes what only creation decides when it is so in the cloud, as the status tells it.
+        // Like the real validation, allow a create-only field to change only to the value in the stored upstreamSpec.
         let groups = |object: &Value| object["spec"]["eksConfig"]["securityGroups"].clone();
         let (old, new) = (groups(&world.object), groups(object));
         let known = &world.object["status"]["eksStatus"]["upstreamSpec"]["securityGroups"];
@@ -217,7 +217,7 @@ impl Ledger for Shared {
             return async { Err(WriteError::Failed(words)) }.boxed();
         }
         if part == Part::Main && object["spec"]["eksConfig"]["loggingTypes"][0] == "odd" {
-            let words = "loggingTypes: odd is none".to_owned();
+            let words = "loggingTypes: unsupported value".to_owned();
             return async { Err(WriteError::Failed(words)) }.boxed();
         }
         let mut stored = object.clone();
@@ -237,7 +237,7 @@ impl Ledger for Shared {
 }
 
 impl Shared {
-    /// A cluster that is in the cloud was made for the object.
+    /// Builds the environment. If `upstream` is given, the object is recorded as its creator.
     pub fn new(config: &Value, upstream: Option<Value>) -> Self {
         let world = Self::default();
         let mut whole = json!({"displayName": "c", "region": "r", "imported": false});
@@ -254,7 +254,7 @@ impl Shared {
         world
     }
 
-    /// A pass; `None`: the process died in it.
+    /// Runs one reconcile. Returns `None` if the process crashed during it.
     pub fn turn(&self) -> Option<Turn> {
         let (object, token, now) = {
             let mut world = self.0.lock();
@@ -265,13 +265,13 @@ impl Shared {
         let mut ledger = self.clone();
         let pass = turn(object, Ok(cloud), &mut ledger, &token, now);
         let (turn, ended) = pass.now_or_never()?;
-        ended.expect("nobody else writes");
+        ended.expect("there is no write conflict");
         Some(turn)
     }
 
     pub fn settle(&self) {
         for _ in 0..12 {
-            self.turn().expect("nothing dies any more");
+            self.turn().expect("no crash is scheduled");
         }
     }
 
@@ -323,7 +323,7 @@ impl Shared {
         self.0.lock().refusal = Some(CloudError {
             class,
             code: "SomeCode".into(),
-            message: "the cloud's own words".into(),
+            message: "message from the cloud".into(),
             retry_after: None,
         });
     }
