@@ -60,8 +60,8 @@ pub enum IdentityError {
     #[error("the control plane did not issue the certificate within {}", humantime::format_duration(*.0))]
     NotIssued(std::time::Duration),
     #[error(
-    "failed to request a client certificate: {}{}", .0,
-    if .0.code() == Some(401) { "; the bootstrap token or current certificate is expired or invalid" } else { "" }
+        "failed to request a client certificate: {}{}", .0,
+        if .0.code() == Some(401) { "; the bootstrap token or current certificate is expired or invalid" } else { "" }
     )]
     Control(#[from] Failure),
     #[error(transparent)]
