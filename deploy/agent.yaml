@@ -1,5 +1,5 @@
 # The Evenkeel agent in a member cluster. `evenkeel-control-plane token create --manifest` prints this file with its
-# placeholders filled in; deploy/agent.md says what it may do and how to allow it less.
+# placeholders filled in; docs/operations/agent.md says what it may do and how to allow it less.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -67,7 +67,7 @@ subjects:
 ---
 # What it may bring to the member: any kind, because policies may name any kind. That makes it as good as an administrator of
 # the member, so it may also place any RBAC (escalate, bind). To allow less, replace the rules of this role
-# (deploy/agent.md has one for applications only).
+# (deploy/examples/agent-narrow-role.yaml has one for applications only).
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

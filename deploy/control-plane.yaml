@@ -1,4 +1,4 @@
-# Three control planes in a Kubernetes cluster, on an etcd of your own. deploy/control-plane.md says what to set first: the
+# Three control planes in a Kubernetes cluster, on an etcd of your own. docs/operations/high-availability.md says what to set first: the
 # name that agents dial (--advertise), the etcd (--store), and the Secret with what etcd wants to see.
 apiVersion: v1
 kind: Namespace

@@ -1,6 +1,6 @@
 //! Scenarios recorded from the reference API server are replayed, exactly, against ours.
 //!
-//! `tests/conformance/passing.txt` names those of `data/api-vectors` that pass; `deviations.md` beside it says what the
+//! `tests/conformance/passing.txt` names those of `data/api-vectors` that pass; `docs/compatibility.md` says what the
 //! others lack. A scenario that starts to pass is added to the list, and none may leave it. Those of `data/api-recorded`
 //! all pass.
 

@@ -233,11 +233,12 @@ async fn an_agent_with_the_rights_of_its_manifest_delivers_any_kind_and_is_refus
     }
 }
 
-/// The manifest with the role that deploy/agent.md has for applications only.
+/// The manifest with the narrow role of the manual.
 fn for_applications(manifest: &str) -> String {
-    let page = include_str!("../../../deploy/agent.md");
-    let (_, rules) = page.split_once("```yaml\n").expect("a role in the page");
-    let (rules, _) = rules.split_once("```").expect("the end of the role");
+    let role = include_str!("../../../deploy/examples/agent-narrow-role.yaml");
+    let (_, rules) = role
+        .split_once("name: evenkeel-agent-deliver\n")
+        .expect("the role in the example");
     let (before, rest) = manifest
         .split_once("name: evenkeel-agent-deliver\n")
         .expect("the role in the manifest");

@@ -1,0 +1,32 @@
+# Creates an EKS cluster, which AWS bills for. Deleting the HostedCluster deletes the cluster. See docs/concepts/hosted-clusters.md.
+# Nothing happens until the credential exists:
+#   kubectl create secret generic aws -n clouds --from-literal=AWS_ACCESS_KEY_ID=… --from-literal=AWS_SECRET_ACCESS_KEY=…
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: clouds
+---
+apiVersion: hosted.evenkeel.io/v1alpha1
+kind: HostedCluster
+metadata:
+  name: blue
+spec:
+  eksConfig:
+    amazonCredentialSecret: clouds:aws
+    displayName: blue
+    region: eu-west-1
+    # With true, an existing cluster is adopted and never deleted.
+    imported: false
+    kubernetesVersion: "1.34"
+    # The roles and subnets must exist.
+    serviceRole: arn:aws:iam::111122223333:role/eks
+    subnets: [subnet-a, subnet-b]
+    tags: {team: shop}
+    nodeGroups:
+    # If the cluster autoscaler sizes a group, give the group the tag k8s.io/cluster-autoscaler/enabled.
+    - nodegroupName: workers
+      desiredSize: 2
+      minSize: 2
+      maxSize: 2
+      nodeRole: arn:aws:iam::111122223333:role/node
+      instanceType: m6i.large
