@@ -23,6 +23,7 @@ pub mod auth;
 pub mod cache;
 pub mod cli;
 pub mod clock;
+pub mod config;
 pub mod controllers;
 pub mod pki;
 pub mod server;

@@ -4,7 +4,8 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
 use evenkeel_control_plane::{
-    cli::{Cli, Command, ServeFlags, Settings, backup, migrate, token},
+    cli::{Cli, Command, backup, migrate, token},
+    config::{ServeFlags, Settings},
     server::{ControlPlane, log, open_files},
 };
 use tokio::signal::unix::{SignalKind, signal};

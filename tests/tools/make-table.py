@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Writes messages.txt: the protobuf fields of Kubernetes' own kinds, read from the tags in their Go types.
 
-    make-table.py API_CHECKOUT APIMACHINERY_CHECKOUT [REVISION] > messages.txt
+    make-table.py API_CHECKOUT APIMACHINERY_CHECKOUT [REVISION] > control-plane/api/src/messages.txt
 
 The checkouts are those of k8s.io/api and k8s.io/apimachinery, work trees or bare; REVISION is a branch of theirs,
 `release-1.36`. The folders `apiregistration` of k8s.io/kube-aggregator and `apiextensions` of

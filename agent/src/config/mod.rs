@@ -62,15 +62,7 @@ pub enum Trust {
     CaFile(PathBuf),
 }
 
-/// The credentials for the member's API server.
-#[derive(Clone, Debug)]
-pub enum MemberAccess {
-    Kubeconfig {
-        path: PathBuf,
-        context: Option<String>,
-    },
-    InCluster,
-}
+pub use crate::transport::MemberAccess;
 
 /// The storage location of the agent's key and certificate.
 #[derive(Clone, Debug)]

@@ -1,6 +1,6 @@
 //! Builds the client for the member's API server.
 
-use std::{sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use hyper_util::{
     client::legacy::Client,
@@ -15,7 +15,16 @@ use rustls::pki_types::ServerName;
 use tower::ServiceBuilder;
 
 use super::Connector;
-use crate::config::MemberAccess;
+
+/// The credentials for the member's API server.
+#[derive(Clone, Debug)]
+pub enum MemberAccess {
+    Kubeconfig {
+        path: PathBuf,
+        context: Option<String>,
+    },
+    InCluster,
+}
 
 const PING: Duration = Duration::from_secs(10);
 const STREAM_WINDOW: u32 = 512 * 1024;

@@ -12,5 +12,5 @@ mod trust;
 pub use channel::{Channel, Credentials};
 pub use connector::Connector;
 pub use endpoints::{Choice, Servers, Trouble};
-pub use member::{MemberError, connect as connect_member};
+pub use member::{MemberAccess, MemberError, connect as connect_member};
 pub use trust::{TrustError, client_config, pinned, unverified};

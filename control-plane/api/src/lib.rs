@@ -13,7 +13,7 @@
 //! - [`audit`]: the audit log
 //! - [`schema`]: the merge schemas of kinds
 //! - [`crd`]: kinds that are made while the server runs
-//! - [`cel`]: the rules of schemas
+//! - [`structural::cel`]: the rules of schemas
 //! - [`structural`]: what the schemas of definitions say of values
 //! - [`openapi`]: the OpenAPI documents
 //! - [`patch`]: JSON patch, merge patch, strategic merge and server-side apply, as pure functions
@@ -26,14 +26,17 @@
 pub mod audit;
 pub mod auth;
 mod builtin;
-mod cel;
+mod by_name;
 pub mod clock;
 pub mod crd;
+mod json_type;
 pub mod kind;
 pub mod lifecycle;
 pub mod loopback;
+pub(crate) mod messages;
 pub mod object;
 pub mod openapi;
+mod packed;
 pub mod patch;
 pub mod protobuf;
 pub mod render;
@@ -42,7 +45,7 @@ pub mod schema;
 pub mod server;
 pub mod status;
 mod structural;
-mod verb;
+mod user;
 
 pub use object::encode::{attributes_of, encode};
 pub use server::{Check, Lane, LaneOf, Limits, Role, Route, Server, ServerBuilder, VersionInfo};

@@ -15,13 +15,15 @@ use crate::{
         body::Media,
         query::{ListOptions, WriteOptions},
     },
-    server::Server,
-    status::Failure,
-    verb::{
-        Answer, Call, create, delete,
-        delete::{DeleteOptions, Propagation},
-        list, patch, read, update, write,
+    server::{
+        Server,
+        verb::{
+            Answer, Call, create, delete,
+            delete::{DeleteOptions, Propagation},
+            list, patch, read, update, write,
+        },
     },
+    status::Failure,
 };
 
 /// What must be true of an object that is to be deleted.

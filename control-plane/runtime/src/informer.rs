@@ -7,7 +7,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use evenkeel_store::{Event, EventKind, Lagged, Object, Resource, Scope, Store, Watch};
+use evenkeel_store::{Event, EventKind, Object, Resource, Scope, Store, Watch};
 use futures::{FutureExt, Stream, StreamExt};
 
 /// One item of an informer's stream.
@@ -109,24 +109,23 @@ impl Stream for Informer {
             }
             return Poll::Ready(Some(Update::Changed(event)));
         }
-        Poll::Ready(ready!(self.watch.poll_next(cx)).map(|event| match event {
-            Ok(event) => {
-                let path = &event.object.key.path;
-                if event.kind == EventKind::Deleted {
-                    self.objects.remove(path);
-                } else {
-                    self.objects
-                        .insert(Arc::clone(path), Arc::clone(&event.object));
-                }
-                Update::Changed(event)
-            }
-            Err(Lagged) => {
-                let (listing, watch) = self.store.list_and_watch(&self.scope);
-                self.watch = watch;
-                self.replace(listing.objects);
-                Update::Relisted
-            }
-        }))
+        let Some(received) = ready!(self.watch.poll_next(cx)) else {
+            return Poll::Ready(None);
+        };
+        let Ok(event) = received else {
+            let (listing, watch) = self.store.list_and_watch(&self.scope);
+            self.watch = watch;
+            self.replace(listing.objects);
+            return Poll::Ready(Some(Update::Relisted));
+        };
+        let path = &event.object.key.path;
+        if event.kind == EventKind::Deleted {
+            self.objects.remove(path);
+        } else {
+            self.objects
+                .insert(Arc::clone(path), Arc::clone(&event.object));
+        }
+        Poll::Ready(Some(Update::Changed(event)))
     }
 }
 

@@ -32,10 +32,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::{sync::watch, time::Instant};
 
-use crate::controllers::cluster_health::{
-    evaluate::{Mode, Ready},
-    tracker::Standing,
-};
+use crate::cache::readiness::{Mode, Ready, Standing};
 
 /// The store's name for clusters.
 pub fn resource() -> Resource {

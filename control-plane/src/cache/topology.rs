@@ -34,7 +34,7 @@ pub async fn start(runtime: &Runtime, fleet: &Arc<Fleet>) {
         };
         runtime
             .watch(resource, move |event| {
-                topologies.look(event.object.key.name())
+                topologies.look(event.object.key.name());
             })
             .await;
     }

@@ -5,9 +5,10 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use evenkeel_store::{Content, MigrateError, OpenError, Store, StoreOptions};
 
-use super::{DataDir, SettingsError, flags::ServeFlags, storage::Storage};
+use super::{DataDir, SettingsError};
 use crate::{
     clock,
+    config::{flags::ServeFlags, storage::Storage},
     pki::{shared_ca, shared_ca::CommonError},
     server::lock::{DirLock, LockError},
 };

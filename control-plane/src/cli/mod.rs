@@ -1,27 +1,22 @@
 //! The command line: what may be said there, in the environment and in the configuration file.
 //!
-//! - [`flags`]: the flags of `serve`, which a file may hold too
-//! - [`settings`]: what they come to, checked
-//! - [`storage`]: where objects are kept
-//! - [`value`]: durations and sizes as people write them
+//! - [`crate::config::flags`]: the flags of `serve`, which a file may hold too
+//! - [`crate::config::settings`]: what they come to, checked
+//! - [`crate::config::storage`]: where objects are kept
+//! - [`crate::config::value`]: durations and sizes as people write them
 //! - [`remote`]: talking to a control plane that serves, as its administrator
 //! - [`token`], [`backup`], [`migrate`]: the other commands
 
 pub mod backup;
-pub mod flags;
 pub mod migrate;
-mod placement;
 pub mod remote;
-pub mod settings;
-pub mod storage;
 pub mod token;
-pub mod value;
 
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
-pub use flags::ServeFlags;
-pub use settings::{Settings, SettingsError};
+
+use crate::config::{flags::ServeFlags, settings::SettingsError};
 
 const ABOUT: &str = "The control plane of a fleet of Kubernetes clusters: an API server that kubectl speaks to, and the \
 controllers that watch over the member clusters and bring workloads to them.";

@@ -9,10 +9,10 @@ use serde_json::Value;
 use super::{
     DataDir,
     remote::{Remote, RemoteError},
-    value::{Image, Span},
 };
 use crate::{
     clock,
+    config::value::{Image, Span},
     controllers::registration::{
         cluster_info::{AGENT_IMAGE, AGENT_MANIFEST, ClusterInfo},
         token,

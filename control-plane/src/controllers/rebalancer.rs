@@ -100,7 +100,7 @@ impl evenkeel_runtime::Controller for Controller {
         let changes = queue.clone();
         runtime
             .watch(self.requests.resource(), move |event| {
-                changes.add(event.object.key.clone())
+                changes.add(event.object.key.clone());
             })
             .await;
         queue

@@ -26,6 +26,8 @@ use evenkeel_shared::identity;
 use parking_lot::Mutex;
 use prometheus_client::{metrics::counter::Counter, registry::Registry};
 
+use crate::config::audit::{Options, Target};
+
 /// Bytes of lines that wait for the thread, at most.
 const QUEUE_BYTES: usize = 64 << 20;
 /// Lines that wait, at most.
@@ -42,26 +44,6 @@ const CONFIDENTIAL: &[(&str, &str)] = &[
 ];
 /// Paths that are asked for all the time and tell nothing.
 const SILENT: &[&str] = &["/healthz", "/livez", "/readyz", "/version", "/openapi"];
-
-/// Where the log goes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Target {
-    /// Standard output.
-    Stdout,
-    /// A file; those it was rotated to stand beside it.
-    File(PathBuf),
-}
-
-/// The audit log that the operator wants.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Options {
-    pub target: Target,
-    pub level: Level,
-    /// The size in bytes beyond which a file is rotated.
-    pub max_size: u64,
-    /// Rotated files that are kept.
-    pub max_backups: usize,
-}
 
 /// What the log counts.
 #[derive(Clone, Default)]

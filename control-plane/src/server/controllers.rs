@@ -18,9 +18,9 @@ use crate::{
     auth,
     auth::prepare,
     cache::{fleet::Fleet, topology},
-    cli::Settings,
     clock,
     clock::Stopwatch,
+    config::Settings,
     controllers::{
         cluster::{
             controller::{Controller as Clusters, Kinds},

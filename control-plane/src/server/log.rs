@@ -4,7 +4,7 @@ use std::io::IsTerminal;
 
 use tracing_subscriber::{EnvFilter, fmt};
 
-use crate::cli::{Settings, SettingsError, flags::LogFormat};
+use crate::config::{Settings, SettingsError, flags::LogFormat};
 
 /// Begins to log, to standard error.
 pub fn init(settings: &Settings) -> Result<(), SettingsError> {

@@ -42,9 +42,9 @@ use crate::{
     auth,
     auth::Access,
     cache::fleet::Fleet,
-    cli::{Settings, storage::Storage},
     clock,
     clock::Stopwatch,
+    config::{Settings, storage::Storage},
     controllers::{
         cluster_health::{heartbeats::Hearing, isolation::Isolation, relay},
         propagation::Controller as Propagation,
@@ -70,7 +70,7 @@ pub enum ServeError {
     },
     #[error("--audit-log: cannot write to {target:?}: {error}")]
     Audit {
-        target: audit::Target,
+        target: crate::config::audit::Target,
         error: io::Error,
     },
     #[error("--data-dir: {0}")]

@@ -21,7 +21,7 @@ use Fate::{Changes, Refused, Seen};
 
 const AFFINITY: (&str, &str) = (
     "control-plane/placement/tests/karmada/affinity.rs",
-    "clusters_are_matched_as_in_the_reference",
+    "cluster_affinity_matches_karmada",
 );
 const CELLS: &str = "control-plane/placement/tests/rules/cells.rs";
 const DECISION: &str = "control-plane/placement/tests/rules/decision.rs";
@@ -92,7 +92,7 @@ fn table() -> Vec<(&'static str, Fate)> {
             "resourceSelectors.*",
             Seen(
                 "control-plane/placement/tests/karmada/policies.rs",
-                "policies_claim_as_in_the_reference",
+                "policy_claims_match_karmada",
             ),
         ),
         (
@@ -173,7 +173,7 @@ fn table() -> Vec<(&'static str, Fate)> {
             "placement.clusterTolerations.*",
             Seen(
                 "control-plane/placement/tests/karmada/taints.rs",
-                "taints_keep_out_and_evict_as_in_the_reference",
+                "taint_filtering_and_eviction_match_karmada",
             ),
         ),
         (
@@ -269,8 +269,8 @@ fn table() -> Vec<(&'static str, Fate)> {
         (
             "placement.workloadAffinity.*",
             Seen(
-                "control-plane/placement/tests/rules/company.rs",
-                "workloads_are_together_or_apart_and_keep_their_places",
+                "control-plane/placement/tests/rules/contention.rs",
+                "workload_affinity_filters_clusters_but_keeps_current_ones",
             ),
         ),
         (
@@ -321,26 +321,26 @@ fn table() -> Vec<(&'static str, Fate)> {
             "placement.topologySpreadConstraints.labelSelector",
             Seen(
                 "control-plane/placement/tests/spread_vectors.rs",
-                "filter_and_score_as_the_real_plugin",
+                "filter_and_score_match_kube_scheduler",
             ),
         ),
         (
             "placement.topologySpreadConstraints.matchLabelKeys",
-            Seen(CELLS, "keys_to_match_say_which_pods_count"),
+            Seen(CELLS, "match_label_keys_select_the_counted_pods"),
         ),
         (
             "placement.topologySpreadConstraints.nodeAffinityPolicy",
-            Seen(CELLS, "what_a_member_really_has_decides"),
+            Seen(CELLS, "reported_nodes_determine_the_spread"),
         ),
         (
             "placement.topologySpreadConstraints.nodeTaintsPolicy",
-            Seen(CELLS, "what_a_member_really_has_decides"),
+            Seen(CELLS, "reported_nodes_determine_the_spread"),
         ),
         (
             "placement.inheritTopologySpreadConstraints",
             Seen(
                 DECISION,
-                "constraints_of_the_template_count_when_the_policy_says_so",
+                "template_constraints_apply_when_the_policy_inherits_them",
             ),
         ),
         (

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use evenkeel_control_plane::controllers::cluster_health::{conditions, evaluate::Ready};
+use evenkeel_control_plane::{cache::readiness::Ready, controllers::cluster_health::conditions};
 use evenkeel_placement::fleet::{ClusterView, Resources};
 use evenkeel_propagation::{
     binding::Claim,

@@ -84,7 +84,7 @@ async fn from_creation_to_deletion() {
         ("PushSucceeded", "create the cluster"),
         ("Pushed", "update upgradePolicy"),
         ("PushSucceeded", "update upgradePolicy"),
-        ("Adopted", "tags[team]: taken over from the cloud"),
+        ("Adopted", "tags[team]: adopted from the cloud"),
         ("Pushed", "delete the cluster"),
     ] {
         let told = (reason.to_owned(), message.to_owned());

@@ -218,7 +218,9 @@ async fn a_field_that_somebody_else_applies_is_reported_and_left_alone() {
         async || {
             let works = fleet.control_plane.object(works).await?;
             let text = works["items"].to_string();
-            if text.contains(r#"others hold .spec.replicas (conflict with \"gitops\")"#) {
+            if text
+                .contains(r#"another field manager owns .spec.replicas (conflict with \"gitops\")"#)
+            {
                 Ok(())
             } else {
                 Err(text)

@@ -256,13 +256,13 @@ async fn hosted_clusters_in_three_clouds() {
         let described = sky.kubectl.ok(&["describe", "hostedcluster", name]).await;
         for words in [
             &format!("{field}[team]"),
-            "changed here and in the cloud",
+            "changed in both the spec and the cloud",
             "ours",
             "theirs",
             "Conflicted",
             "ChangedOnBothSides",
             "Adopted",
-            &format!("{field}[console]: taken over from the cloud"),
+            &format!("{field}[console]: adopted from the cloud"),
         ] {
             assert!(described.contains(words), "{words} is not in {described}");
         }

@@ -198,8 +198,8 @@ async fn somebody_elses_template_is_never_changed() {
     let its = &of_pool(&mut here, EKS, "blue")["launchTemplate"];
     assert_eq!((&its["id"], &its["version"]), (&json!(id), &json!(1)));
     for (group, why) in [
-        ("blue", "is somebody else's"),
-        ("red", "make another group"),
+        ("blue", "Evenkeel does not manage"),
+        ("red", "create a new node group"),
     ] {
         desk.edit(|config| of_pool(config, EKS, group)["ec2SshKey"] = json!("mine"))
             .await;

@@ -195,7 +195,7 @@ async fn conflict(desk: &mut Desk<'_>, ground: &Ground, words: &Words) {
         .await;
     let want = json!([{
         "path": format!("{}[a]", words.tags), "desired": "ours", "upstream": "theirs", "synced": "1",
-        "reason": "changed here and in the cloud",
+        "reason": "changed in both the spec and the cloud",
     }]);
     assert_eq!(object["status"]["conflicts"], want);
     let cloud = there(ground, provider).await;

@@ -103,7 +103,7 @@ async fn an_old_config_breaks_nothing() {
         let mut desk = Desk::new(&Office::new(), &ground, provider, old).await;
         let is_told = |object: &Value| {
             let message = condition(object, "Conflicted")["message"].to_string();
-            message.contains("kubernetesVersion: a version never goes down")
+            message.contains("kubernetesVersion: the version cannot be downgraded")
         };
         desk.until("it is told", is_told).await;
         for _ in 0..5 {

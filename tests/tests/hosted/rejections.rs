@@ -46,12 +46,17 @@ async fn what_cannot_be_is_told_with_its_field_and_changes_nothing() {
         (
             "a version too far",
             |config, _| config["kubernetesVersion"] = json!("1.37"),
-            |_| vec!["kubernetesVersion", "may be at most 3 minors behind"],
+            |_| {
+                vec![
+                    "kubernetesVersion",
+                    "may be at most 3 minor versions behind",
+                ]
+            },
         ),
         (
             "a version that goes back",
             |config, _| config["kubernetesVersion"] = json!("1.32"),
-            |_| vec!["kubernetesVersion", "a version never goes down"],
+            |_| vec!["kubernetesVersion", "the version cannot be downgraded"],
         ),
         (
             "a pool ahead of its control plane",

@@ -14,7 +14,6 @@ use crate::{
     auth::{Attributes, UserInfo},
     clock, protobuf,
     request::{body, body::Media},
-    server::body::Body,
 };
 
 /// A larger body, in bytes, is left out, and the line says so.
@@ -55,8 +54,13 @@ fn micros(at: Timestamp) -> String {
 }
 
 impl Audit {
-    /// Puts a request into the log, or its first stage when the answer goes on, and tells the client its id.
-    pub(crate) fn put(&self, request: &Request<'_>, answer: &mut Response<Body>) {
+    /// Logs a request and sets its `Audit-Id` header. For a watch, logs the start and returns what logs its end when dropped.
+    pub(crate) fn put<B>(
+        &self,
+        request: &Request<'_>,
+        answer: &mut Response<B>,
+        is_watch: bool,
+    ) -> Option<Ending> {
         let record = request.record;
         let code = answer.status().as_u16();
         if let Some(id) = record.header() {
@@ -64,21 +68,22 @@ impl Audit {
         }
         let is_quiet = code < 400 && (self.is_heartbeat)(request.user, request.attributes);
         if record.level == Level::None || is_quiet {
-            return;
+            return None;
         }
         let line = request.line(code);
         let now = clock::now();
         if record.panicked {
             self.sink.write(line.at("Panic", now));
-        } else if answer.body().is_watch() {
+        } else if is_watch {
             self.sink.write(line.at("ResponseStarted", now));
-            answer.body_mut().when_it_ends(Ending {
+            return Some(Ending {
                 line,
                 sink: Arc::clone(&self.sink),
             });
         } else {
             self.sink.write(line.at("ResponseComplete", now));
         }
+        None
     }
 }
 

@@ -21,33 +21,17 @@ pub mod serviceaccount;
 pub mod statictoken;
 pub mod token;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use jiff::Timestamp;
+
+pub use crate::user::UserInfo;
 
 /// The wall clock of the shell that assembles a server.
 pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 
-/// An authenticated identity.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct UserInfo {
-    /// The user name, for instance `system:serviceaccount:ns:name`.
-    pub name: String,
-    /// Tells namesakes apart over time; empty where there is none.
-    pub uid: String,
-    /// Whom the user belongs to.
-    pub groups: Vec<String>,
-    /// Whatever else an authenticator tells, by key.
-    pub extra: BTreeMap<String, Vec<String>>,
-}
-
-impl UserInfo {
-    /// Whether the user belongs to a group.
-    pub fn is_in(&self, group: &str) -> bool {
-        self.groups.iter().any(|member| member == group)
-    }
-}
-
+/// Who signs, and the audience of whom nobody says for whom they are: the name that clients in clusters know.
+pub const ISSUER: &str = "https://kubernetes.default.svc";
 /// Who nobody is.
 pub const ANONYMOUS: &str = "system:anonymous";
 /// The group of those who showed nothing.

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 
-use crate::protobuf::table::{Count, Form, MessageId, Table};
+use crate::messages::{Count, Form, MessageId, Table};
 
 /// Adds what is always written, `metadata` of the object itself aside. `stored`: an empty list or map is not told from an
 /// absent one any more.

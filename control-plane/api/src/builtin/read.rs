@@ -6,8 +6,8 @@ use serde_json::{Map, Value};
 
 use super::{Mismatch, time};
 use crate::{
-    object::typed::expected,
-    protobuf::table::{Count, Field, Form, MessageId, Table},
+    json_type::expected,
+    messages::{Count, Field, Form, MessageId, Table},
 };
 
 /// How many unknown fields are named.

@@ -3,7 +3,7 @@ use serde_json::{Value, json};
 use super::{complete, read};
 use crate::protobuf::Decoder;
 
-fn message(version: &str, kind: &str) -> crate::protobuf::table::MessageId {
+fn message(version: &str, kind: &str) -> crate::messages::MessageId {
     Decoder::of(version, kind)
         .and_then(Decoder::message)
         .expect("a known kind")

@@ -6,11 +6,10 @@ use evenkeel_shared::field::{FieldError, FieldErrorKind};
 use serde_json::Value;
 
 use crate::{
-    cel::run,
     kind::{RequestContext, Strategy},
     object::meta,
     status::Failure,
-    structural::{Props, check, default, embedded, lists, prune},
+    structural::{Props, cel::run, check, default, embedded, lists, prune},
 };
 
 /// Where the objects of a kind keep their replicas, as JSON pointers.
@@ -162,7 +161,7 @@ fn reach<'v>(
 }
 
 fn accessor_error(path: &str, found: &Value, wanted: &str) -> String {
-    format!("{path}: {}", crate::object::typed::expected(wanted, found))
+    format!("{path}: {}", crate::json_type::expected(wanted, found))
 }
 
 impl Scale {

@@ -3,10 +3,7 @@
 use evenkeel_shared::field::FieldError;
 use serde_json::Value;
 
-use crate::{
-    cel::run,
-    structural::{Props, check, read},
-};
+use crate::structural::{Props, cel::run, check, read};
 
 /// A structural schema that values can be held against.
 #[derive(Debug)]

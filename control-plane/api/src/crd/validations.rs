@@ -7,14 +7,14 @@ use evenkeel_shared::{
 use serde_json::Value;
 
 use super::{items, text};
-use crate::{
+use crate::structural::{
+    Additional, ListKind, Props,
     cel::{
         compile,
         compile::{Problem, Rule},
         estimate,
         estimate::{RULE_LIMIT, SCHEMA_LIMIT},
     },
-    structural::{Additional, ListKind, Props},
 };
 
 const FIELD: &str = "x-kubernetes-validations";

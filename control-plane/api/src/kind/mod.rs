@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 pub use virtual_kind::{Derivation, Surroundings};
 
 pub use self::registry::{Registry, Table};
-use crate::{auth::UserInfo, openapi::Packed, protobuf, schema::TypeRef, status::Failure};
+use crate::{packed::Packed, protobuf, schema::TypeRef, status::Failure, user::UserInfo};
 
 /// Whether objects of a kind live in namespaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -457,7 +457,7 @@ impl Kind {
     }
 
     /// The message of a kind whose objects are typed ones.
-    pub(crate) fn native(&self) -> Option<protobuf::table::MessageId> {
+    pub(crate) fn native(&self) -> Option<crate::messages::MessageId> {
         let decoder = self.protobuf.filter(|_| self.builtin);
         decoder.and_then(protobuf::Decoder::message)
     }

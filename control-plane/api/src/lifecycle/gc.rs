@@ -29,13 +29,13 @@ use crate::{
     loopback::{Client, Preconditions},
     object::{encode, meta},
     request::query::WriteOptions,
-    status::Failure,
-    verb::{
+    server::verb::{
         delete::{FOREGROUND, ORPHAN, Propagation},
         update,
         update::{Candidate, Part, Source},
         write,
     },
+    status::Failure,
 };
 
 /// The delay before an object is reconciled again after a failure.

@@ -76,7 +76,7 @@ impl Graph {
                     .add_all(self.dependents.owners.keys().cloned().chain(blocked));
             }
             Some(Update::Changed(event)) if event.kind == EventKind::Deleted => {
-                self.remove(&event.object)
+                self.remove(&event.object);
             }
             // A lease renewal is a volatile write, which keeps its revision and its owners.
             Some(Update::Changed(event))

@@ -17,12 +17,12 @@ use crate::{
     loopback::Client,
     object::{encode, meta},
     request::query::WriteOptions,
-    status::Failure,
-    verb::{
+    server::verb::{
         update,
         update::{Candidate, Part, Source},
         write,
     },
+    status::Failure,
 };
 
 /// The finalizer of a namespace's spec that this controller takes away when nothing is left in it.

@@ -2,6 +2,9 @@
 
 use serde_json::Value;
 
+use crate::json_type::expected;
+pub use crate::json_type::type_name;
+
 #[derive(Clone, Copy)]
 enum Type {
     Text,
@@ -29,23 +32,6 @@ const FIELDS: [(&str, Type); 15] = [
     ("selfLink", Type::Text),
     ("uid", Type::Text),
 ];
-
-/// What `json` calls the type of a value.
-pub fn type_name(value: &Value) -> String {
-    match value {
-        Value::Null => "null".into(),
-        Value::Bool(_) => "bool".into(),
-        Value::Number(_) => "number".into(),
-        Value::String(_) => "string".into(),
-        Value::Array(_) => "array".into(),
-        Value::Object(_) => "object".into(),
-    }
-}
-
-/// Describes a value of the wrong type. It names only the type, since the value may be secret.
-pub(crate) fn expected(wanted: &str, found: &Value) -> String {
-    format!("expected {wanted}, got {}", type_name(found))
-}
 
 /// Checks the types of `metadata` and drops what is unknown there or `null`; the names of what was unknown come back,
 /// or what does not decode.

@@ -10,7 +10,7 @@ use evenkeel_shared::json::{
 use serde_json::{Map, Value};
 
 use super::PatchError;
-use crate::{object::typed::expected, request::body};
+use crate::{json_type::expected, request::body};
 
 /// Operations that a patch may have.
 pub const MAX_OPERATIONS: usize = 10_000;

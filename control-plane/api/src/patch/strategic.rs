@@ -14,7 +14,7 @@ use serde_json::{Map, Value};
 
 use super::{PatchError, path::ElementRef};
 use crate::{
-    object::typed::type_name,
+    json_type::type_name,
     request::body,
     schema::{Strategic, Ty, TypeRef},
 };
@@ -59,10 +59,7 @@ fn merge_maps(ty: Ty<'_>, live: Value, patch: &Value) -> Result<Value, PatchErro
         }
         Some(directive) if directive == "delete" => return Ok(Value::Object(Map::new())),
         Some(directive) => {
-            return fail(format!(
-                "unknown patch type: {} in map: {}",
-                directive, patch
-            ));
+            return fail(format!("unknown patch type: {directive} in map: {patch}"));
         }
     }
     let mut live = match live {
@@ -253,8 +250,7 @@ fn identify<'a>(item: &'a Value, key: Option<&str>) -> Result<&'a Value, PatchEr
         (Value::Object(_), Some(key)) => match item.get(key) {
             Some(value) => Ok(value),
             None => fail(format!(
-                "map: {} does not contain declared merge key: {key}",
-                item
+                "map: {item} does not contain declared merge key: {key}"
             )),
         },
         _ => Ok(item),
@@ -373,10 +369,7 @@ fn without_special(
                 return fail("merging lists cannot yet be specified in the patch".into());
             }
             Some(directive) => {
-                return fail(format!(
-                    "unknown patch type: {} in map: {}",
-                    directive, item
-                ));
+                return fail(format!("unknown patch type: {directive} in map: {item}"));
             }
         }
     }

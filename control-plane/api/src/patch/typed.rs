@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{fieldset::FieldSet, path::ElementRef};
 use crate::{
-    object::typed::type_name,
+    json_type::type_name,
     schema::{Form, ListKind, ListType, MapType, Scalar, Ty},
 };
 

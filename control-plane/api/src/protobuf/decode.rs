@@ -6,10 +6,8 @@ use evenkeel_shared::json::{limits::Extent, parse::untrusted};
 use jiff::Timestamp;
 use serde_json::{Map, Value};
 
-use super::{
-    table::{Count, Field, Form, MessageId, Table, WHOLE},
-    wire::{Fields, Wire, WireError},
-};
+use super::wire::{Fields, Wire, WireError};
+use crate::messages::{Count, Field, Form, MessageId, Table, WHOLE};
 
 /// Levels of objects and lists, as many as a body in JSON may have. The schemas of a definition hold themselves.
 const DEEPEST: usize = 127;

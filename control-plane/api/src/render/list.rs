@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use evenkeel_store::Object;
 
-use crate::{PIECE, kind::Kind, object::encode, verb::list::Page};
+use crate::{PIECE, kind::Kind, object::encode, render::response::Page};
 
 /// The bytes of a list, in pieces that are made when they are asked for: a list that a slow client reads holds
 /// references to the objects, not a copy of them all.

@@ -7,6 +7,7 @@
 
 pub(crate) mod list;
 pub(crate) mod partial;
+pub(crate) mod response;
 pub mod table;
 
 use bytes::Bytes;
@@ -15,9 +16,9 @@ use serde_json::Value;
 use crate::{
     kind::Kind,
     object::encode,
+    render::response::{Answer, Page, Shown},
     request::accept::{Accept, Encoding, Shape},
     status::Failure,
-    verb::{Answer, Shown, list::Page},
 };
 
 /// An encoded answer.

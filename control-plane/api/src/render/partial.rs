@@ -3,7 +3,7 @@
 use evenkeel_store::Object;
 use serde_json::{Value, json};
 
-use crate::verb::list::Page;
+use crate::render::response::Page;
 
 /// Of a stored object.
 pub(crate) fn stored(object: &Object, version: &str) -> Value {

@@ -7,7 +7,7 @@ use super::partial;
 use crate::{
     kind::{Cell, Column, Kind},
     object::{encode, meta},
-    verb::list::Page,
+    render::response::Page,
 };
 
 const NAME: &str = "Name must be unique within a namespace. Is required when creating resources, although some resources may allow a client to request the generation of an appropriate name automatically. Name is primarily intended for creation idempotence and configuration definition. Cannot be updated. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names#names";

@@ -8,7 +8,7 @@ use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::{duplicate_fields, quote::quote};
-use crate::{kind::Kind, object::typed::expected, protobuf, protobuf::Decoder, status::Failure};
+use crate::{json_type::expected, kind::Kind, protobuf, protobuf::Decoder, status::Failure};
 
 /// The media type of a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

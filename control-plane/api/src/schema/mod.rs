@@ -5,7 +5,6 @@
 //! granular, lists are atomic.
 
 mod builtin;
-mod names;
 mod native;
 mod structural;
 pub(crate) mod unknown;
@@ -16,8 +15,9 @@ use std::{
 };
 
 pub use builtin::{SchemaError, Schemas};
-pub(crate) use names::ByName;
 use serde_json::Value;
+
+pub(crate) use crate::by_name::ByName;
 
 /// Place of a type in its arena.
 pub(crate) type TypeId = u32;

@@ -9,9 +9,10 @@ use super::{
     ANY, Arena, Field, Fields, ListKind, ListType, MapType, Scalar, Strategic, Type, TypeId,
     TypeRef, builtin,
 };
-use crate::protobuf::{
-    Decoder,
-    table::{self, Count, Form, MessageId, Table},
+use crate::{
+    messages,
+    messages::{Count, Form, MessageId, Table},
+    protobuf::Decoder,
 };
 
 impl TypeRef {
@@ -60,7 +61,7 @@ impl Builder {
         id
     }
 
-    fn field(&mut self, field: &table::Field) -> Field {
+    fn field(&mut self, field: &messages::Field) -> Field {
         let one = match field.form {
             Form::Text | Form::Bytes | Form::Time | Form::MicroTime => {
                 self.arena.push(Type::Scalar(Scalar::Text))
@@ -102,7 +103,7 @@ impl Builder {
 }
 
 /// The value that a field has when it is left out and written all the same.
-fn zero(field: &table::Field) -> Option<Value> {
+fn zero(field: &messages::Field) -> Option<Value> {
     match (field.count, field.form) {
         (Count::KeptList | Count::KeptMap, _) => Some(Value::Null),
         (Count::Kept | Count::Written, form) => Some(match form {

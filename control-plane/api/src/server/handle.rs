@@ -21,6 +21,7 @@ use super::{
     priority::{Lane, Place},
     resource,
     user_limits::Share,
+    verb::select,
 };
 use crate::{
     audit,
@@ -29,7 +30,6 @@ use crate::{
     clock,
     request::{path, path::Route, query::Query},
     status::Failure,
-    verb::select,
 };
 
 pub(crate) const JSON: HeaderValue = HeaderValue::from_static("application/json");
@@ -147,7 +147,10 @@ fn put_on_record(
         confidential: audit.is_confidential(&seen.attributes),
         record,
     };
-    audit.put(&request, response);
+    let is_watch = response.body().is_watch();
+    if let Some(ending) = audit.put(&request, response, is_watch) {
+        response.body_mut().when_it_ends(ending);
+    }
 }
 
 fn tell(server: &Server, parts: &Parts, seen: &Seen, response: &Response<Body>, started: Instant) {

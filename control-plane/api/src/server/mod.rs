@@ -26,6 +26,7 @@ mod priority;
 pub(crate) mod resource;
 pub(crate) mod serve;
 mod user_limits;
+pub(crate) mod verb;
 pub mod version;
 
 use std::sync::Arc;

@@ -13,7 +13,18 @@ use http::{
 };
 use serde_json::json;
 
-use super::{Server, body::Body, handle, handle::Seen, non_resource, priority::Lane};
+use super::{
+    Server,
+    body::Body,
+    handle,
+    handle::Seen,
+    non_resource,
+    priority::Lane,
+    verb::{
+        Answer, Call, Shown, create, delete, delete::DeleteOptions, list, managed, patch, read,
+        scale, update, virtual_read, watch, write,
+    },
+};
 use crate::{
     audit::Record,
     clock,
@@ -31,10 +42,6 @@ use crate::{
         query::{ListOptions, Query, WriteOptions},
     },
     status::Failure,
-    verb::{
-        Answer, Call, Shown, create, delete, delete::DeleteOptions, list, managed, patch, read,
-        scale, update, virtual_read, watch, write,
-    },
 };
 
 /// Whether a group is one of the reference server's own: its texts for what is not there differ.

@@ -12,6 +12,7 @@
 //! - [`embedded`]: objects within objects
 //! - [`pattern`]: regular expressions and what is wrong with them
 
+pub(crate) mod cel;
 pub(crate) mod check;
 pub(crate) mod default;
 pub(crate) mod embedded;
@@ -26,7 +27,7 @@ use std::collections::BTreeMap;
 use regex::Regex;
 use serde_json::{Number, Value};
 
-use crate::cel::compile::Rule;
+use self::cel::compile::Rule;
 
 /// The types of JSON values that a schema tells apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

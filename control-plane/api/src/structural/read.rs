@@ -3,8 +3,7 @@
 
 use serde_json::{Number, Value};
 
-use super::{Additional, Bound, Checks, JsonType, ListKind, Props, pattern};
-use crate::cel::compile;
+use super::{Additional, Bound, Checks, JsonType, ListKind, Props, cel::compile, pattern};
 
 /// Schemas nested deeper than this are not read from there on. Definitions that go deeper are refused.
 pub(crate) const MAX_DEPTH: usize = 64;

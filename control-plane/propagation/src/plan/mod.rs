@@ -3,10 +3,10 @@
 mod action;
 mod aggregate;
 mod evictions;
-mod interpret;
+pub mod interpret;
 pub mod rebalance;
 mod removal;
-mod schedule;
+pub mod schedule;
 pub mod scheduler;
 mod snapshot;
 mod works;

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Taint;
 
 use super::taints::{self, Asked};
-use crate::controllers::cluster_health::{conditions, evaluate::Ready};
+use crate::{cache::readiness::Ready, controllers::cluster_health::conditions};
 
 /// The namespace of a cluster's Works, as it stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,8 +9,8 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::{Condition, Time},
 };
 
-use super::evaluate::{Ready, Silence};
-use crate::controllers::event::Note;
+use super::evaluate::Silence;
+use crate::{cache::readiness::Ready, controllers::event::Note};
 
 /// The Ready condition that the monitor writes. `lastTransitionTime` is `now`: the monitor writes only where the status
 /// was not Unknown before.

@@ -8,7 +8,8 @@ use prometheus_client::{
     registry::{Registry, Unit},
 };
 
-use super::{evaluate::Ready, tracker::Tally};
+use super::tracker::Tally;
+use crate::cache::readiness::Ready;
 
 type Seconds = Gauge<f64, AtomicU64>;
 

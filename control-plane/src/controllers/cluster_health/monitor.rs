@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     checkpoint, conditions,
     conditions::Told,
-    evaluate::{Knobs, Ready},
+    evaluate::Knobs,
     heartbeats::Hearing,
     metrics::{Metrics, WriteResult},
     pending::Docket,
@@ -32,6 +32,7 @@ use crate::{
     cache::{
         fleet,
         fleet::{Fleet, Summary},
+        readiness::Ready,
     },
     clock,
     clock::Stopwatch,

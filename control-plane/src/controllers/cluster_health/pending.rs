@@ -50,10 +50,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::controllers::cluster_health::{
-        evaluate::{Mode, Ready},
-        tracker::Standing,
-    };
+    use crate::cache::readiness::{Mode, Ready, Standing};
 
     #[test]
     fn a_cluster_that_is_heard_while_its_verdict_waits_is_not_called_unknown() {

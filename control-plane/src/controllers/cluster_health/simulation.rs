@@ -15,9 +15,10 @@ use proptest::{
 };
 
 use super::{
-    evaluate::{Knobs, Mode, Ready},
-    tracker::{Ledger, PAUSES, Standing, TOLERANCE},
+    evaluate::Knobs,
+    tracker::{Ledger, PAUSES, TOLERANCE},
 };
+use crate::cache::readiness::{Mode, Ready, Standing};
 
 /// Steps of the world, in milliseconds.
 const TICK: u64 = 250;

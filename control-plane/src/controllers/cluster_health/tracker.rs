@@ -4,7 +4,8 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use jiff::Timestamp;
 
-use super::evaluate::{Knobs, Mode, Ready, Silence, judge};
+use super::evaluate::{Knobs, Silence, judge};
+use crate::cache::readiness::{Mode, Ready, Standing};
 
 /// A reading of the monotonic clock, since an origin that is the same for the life of the process.
 pub type Monotonic = Duration;
@@ -14,14 +15,6 @@ pub const TOLERANCE: Duration = Duration::from_secs(1);
 /// How many late beats in a row are pauses. A process whose every beat is late runs, and slowly: it cannot put its
 /// verdicts off for ever.
 pub const PAUSES: u32 = 3;
-
-/// What the ledger is told of a cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Standing {
-    pub uid: Arc<str>,
-    pub mode: Mode,
-    pub ready: Ready,
-}
 
 #[derive(Debug)]
 struct Entry {

@@ -77,7 +77,7 @@ impl evenkeel_runtime::Controller for Joined {
         let changes = queue.clone();
         runtime
             .watch(self.hosted.resource(), move |event| {
-                changes.add(event.object.key.name().into())
+                changes.add(event.object.key.name().into());
             })
             .await;
         queue

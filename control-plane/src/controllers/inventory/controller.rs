@@ -53,7 +53,7 @@ impl evenkeel_runtime::Controller for Controller {
         let this = Arc::clone(self);
         runtime
             .watch(self.namespaces.resource(), move |event| {
-                this.namespace_changed(event)
+                this.namespace_changed(event);
             })
             .await;
         for kind in [&self.clusters, &self.secrets] {

@@ -114,7 +114,7 @@ impl evenkeel_runtime::Controller for Controller {
                         return ReconcileResult::Done;
                     }
                     Err(error) => {
-                        tracing::warn!(error = %error.message, "failed to read a certificate signing request")
+                        tracing::warn!(error = %error.message, "failed to read a certificate signing request");
                     }
                 }
             }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::user_info;
 use crate::{
-    auth::{Authenticator, Credentials, chain, serviceaccount::ISSUER},
+    auth::{Authenticator, Credentials, ISSUER, chain},
     clock,
     kind::{RequestContext, Review},
     status::Failure,

@@ -19,9 +19,7 @@ use evenkeel_store::{Key, Resource, Store};
 use serde_json::Value;
 
 pub use self::{authenticator::ServiceAccounts, request::action};
-
-/// Who signs, and the audience of whom nobody says for whom they are: the name that clients in clusters know.
-pub const ISSUER: &str = "https://kubernetes.default.svc";
+pub use super::ISSUER;
 
 /// Of a kind that tokens are bound to: the kind and its plural.
 const BINDABLE: [(&str, &str); 3] = [("Pod", "pods"), ("Secret", "secrets"), ("Node", "nodes")];

@@ -28,11 +28,10 @@ pub(crate) mod write;
 
 use std::sync::Arc;
 
-use evenkeel_store::{Fence, Key, Object, Resource};
-use http::StatusCode;
+use evenkeel_store::{Fence, Key, Resource};
 use jiff::Timestamp;
-use serde_json::Value;
 
+pub(crate) use crate::render::response::{Answer, Shown};
 use crate::{
     auth::{Attributes, UserInfo},
     kind::{Kind, KindScope, RequestContext},
@@ -94,49 +93,5 @@ impl Call {
             name,
             "the object has been modified; please apply your changes to the latest version and try again",
         )
-    }
-}
-
-/// The object in an answer.
-#[derive(Clone, Debug)]
-pub(crate) enum Shown {
-    /// As it is in the store: its bytes are the answer.
-    Stored(Arc<Object>),
-    /// What would be, or was.
-    Value(Value),
-}
-
-/// The answer to a request about one object.
-#[derive(Clone, Debug)]
-pub(crate) struct Answer {
-    pub code: StatusCode,
-    pub shown: Shown,
-    /// Texts for Warning headers.
-    pub warnings: Vec<String>,
-}
-
-impl Answer {
-    pub fn stored(object: Arc<Object>) -> Self {
-        Self {
-            code: StatusCode::OK,
-            shown: Shown::Stored(object),
-            warnings: Vec::new(),
-        }
-    }
-
-    pub fn value(value: Value) -> Self {
-        Self {
-            code: StatusCode::OK,
-            shown: Shown::Value(value),
-            warnings: Vec::new(),
-        }
-    }
-
-    /// The object as a value, in the version of `kind`.
-    pub fn into_value(self, kind: &Kind) -> Value {
-        match self.shown {
-            Shown::Stored(object) => crate::object::encode::decode(&object, kind),
-            Shown::Value(value) => value,
-        }
     }
 }

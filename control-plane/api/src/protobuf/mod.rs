@@ -1,20 +1,19 @@
 //! Protobuf request bodies: the envelope that they come in, and the messages of Kubernetes' own kinds.
 //!
 //! - [`wire`]: numbered fields
-//! - [`table`]: which fields a message has, from `messages.txt`
+//! - [`crate::messages`]: which fields a message has, from `messages.txt`
 //! - [`decode`]: messages to JSON by that table; there is no code per kind
 
 mod decode;
-pub(crate) mod table;
 mod wire;
 
 use serde_json::{Map, Value};
 
-use self::{
-    table::{MessageId, Table},
-    wire::{Fields, Wire, WireError},
+use self::wire::{Fields, Wire, WireError};
+use crate::{
+    builtin,
+    messages::{MessageId, Table},
 };
-use crate::builtin;
 
 /// Every message begins with this.
 const MAGIC: &[u8] = b"k8s\0";

@@ -384,7 +384,7 @@ fn replicas(scale: &Value, call: &Call) -> Result<i64, Failure> {
             .ok_or_else(|| {
                 Failure::bad_request(format!(
                     "Scale in version \"v1\" cannot be handled as a Scale: spec.replicas: expected a 32-bit integer, got {}",
-                    crate::object::typed::type_name(value)
+                    crate::json_type::type_name(value)
                 ))
             })?,
     };

@@ -17,12 +17,12 @@ use super::{
     storage::Storage,
 };
 use crate::{
+    config::audit,
     controllers::{
         cluster_health::evaluate::Knobs, push::prober as push,
         registration::cluster_info::AGENT_IMAGE,
     },
     pki::{AuthorityFiles, ServingFiles},
-    server::audit,
 };
 
 /// Where an audit log is rotated, in bytes.

@@ -23,7 +23,7 @@ pub enum Storage {
 }
 
 impl Storage {
-    pub(super) fn resolve(flags: &ServeFlags) -> Result<Self, SettingsError> {
+    pub fn resolve(flags: &ServeFlags) -> Result<Self, SettingsError> {
         let place = match flags.store.as_deref().unwrap_or("embedded").parse() {
             Ok(place) => place,
             Err(reason) => return refused("store", reason),

@@ -7,16 +7,13 @@ use evenkeel_store::{Change, CommitError, Object, Precondition};
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use super::{
-    Answer, Call,
-    list::{self, Page},
-    update, write,
-};
+use super::{Answer, Call, list, update, write};
 use crate::{
     builtin, clock,
     object::{encode, meta},
     protobuf,
     protobuf::Decoder,
+    render::response::Page,
     request::{
         body,
         body::Media,

@@ -85,7 +85,7 @@ pub fn rebalance(flags: &ServeFlags) -> Result<Option<i64>, SettingsError> {
 mod tests {
     use clap::Parser as _;
 
-    use crate::cli::{Cli, Settings};
+    use crate::{cli::Cli, config::Settings};
 
     fn resolve(flags: &[&str]) -> Result<Settings, String> {
         let start = ["evenkeel-control-plane", "--data-dir", "d"];

@@ -3,7 +3,7 @@
 
 use std::{collections::HashMap, sync::OnceLock};
 
-use crate::schema::ByName;
+use crate::by_name::ByName;
 
 /// See the file's first lines for its form.
 static TEXT: &str = include_str!("messages.txt");

@@ -1,13 +1,12 @@
 //! List, and its paging.
 
-use std::sync::Arc;
-
-use evenkeel_store::{Expired, ListQuery, Listing, Object, Revision, Scope};
+use evenkeel_store::{Expired, ListQuery, Listing, Revision, Scope};
 use http::StatusCode;
 
 use super::{Call, read, select::Selection, virtual_read};
 use crate::{
     object::encode,
+    render::response::Page,
     request::{
         query::{ListOptions, Match},
         token::Token,
@@ -15,16 +14,6 @@ use crate::{
     server::Server,
     status::Failure,
 };
-
-/// A page of objects.
-pub(crate) struct Page {
-    pub objects: Vec<Arc<Object>>,
-    pub revision: Revision,
-    /// Empty on the last page.
-    pub continue_: String,
-    /// Known only without selectors, and only when there is more.
-    pub remaining: Option<usize>,
-}
 
 /// Lists what a call is about.
 pub(crate) async fn list(
