@@ -2,8 +2,8 @@
 # Runs the checks and installs what they need. Ends with the time of each stage and the count of tests.
 #
 #   ./tests/run.sh            format, lints, licences, unit, property and end-to-end tests, and the demo; CI runs this
-#   ./tests/run.sh --full     also moto, libFuzzer, long schedule runs, and the demo on real members
-#   ./tests/run.sh STAGE…     some stages: format licences build clients test demo lint; moto fuzz schedules real-demo
+#   ./tests/run.sh --full     also moto, libFuzzer, long schedule runs, the semver check, and the demo on real members
+#   ./tests/run.sh STAGE…     some stages: format licences build clients test demo lint; moto fuzz schedules semver real-demo
 #
 # A test that cannot run on this machine is listed as skipped. With CI=true a missing program fails the run.
 set -euo pipefail
@@ -82,13 +82,13 @@ lint() {
     return "$code"
 }
 
-# tool NAME: sees to it that `cargo NAME` is there. Its speed does not matter, and that of its build does.
+# tool NAME: installs `cargo NAME` if it is missing. A debug build is faster to install, and fast enough to run.
 tool() {
     cargo "$1" --version >/dev/null 2>&1 || CARGO_PROFILE_DEV_DEBUG=false cargo install --quiet --locked --debug "cargo-$1"
 }
 
 licences() {
-    # Ready-made where it can be had: building it takes minutes.
+    # A prebuilt package is preferred, because the build takes minutes.
     cargo deny --version >/dev/null 2>&1 || conda cargo-deny cargo-deny || true
     if ! tool deny; then
         skip_stage cargo-deny
@@ -98,10 +98,10 @@ licences() {
     cargo deny --all-features check advisories || loud "advisories could not be checked, or there are some: see above"
 }
 
-# Programs and tests in one: apart, each has features of its dependencies of its own, and all of them are built twice.
+# Programs and tests are built together. Separately they enable different features, and the dependencies are built twice.
 build() { cargo build --locked --bins --tests; }
 
-# The clients that others made, in pinned versions, below the target directory: the end-to-end tests look there.
+# Installs pinned Kubernetes clients below the target directory, where the end-to-end tests find them.
 clients() {
     local folder=$target/clients
     mkdir -p "$folder"
@@ -210,8 +210,34 @@ schedules() {
     counted cargo test --locked --test integration -- "${long[@]}"
 }
 
-# The loop over an emulator of EKS that others wrote, in a folder of its own. Its version is the one whose answers are
-# among the recordings.
+# The library crates keep the public API of 0.1.0.
+semver() {
+    local crate release=f42eb7a crates=(shared member store api placement hosted cloud) folder
+    folder=$(realpath -m "$target/semver")
+    tool semver-checks || { skip_stage cargo-semver-checks; return; }
+    git cat-file -e "$release" 2>/dev/null || { skipped+=("the stage semver: the clone lacks the commit $release"); return; }
+    if ! [ -d "$folder/release" ]; then
+        mkdir -p "$folder/source"
+        git archive "$release" | tar -x -C "$folder/source"
+        (cd "$folder/source" && rustdoc_json "$folder/target" "${crates[@]}")
+        cp -r "$folder/target/doc" "$folder/release"
+    fi
+    rustdoc_json "$target" "${crates[@]}"
+    for crate in "${crates[@]}"; do
+        cargo semver-checks --release-type minor --baseline-rustdoc "$folder/release/evenkeel_$crate.json" \
+            --current-rustdoc "$target/doc/evenkeel_$crate.json"
+    done
+}
+
+# rustdoc_json TARGET CRATE…: describes the crates' APIs in TARGET/doc.
+rustdoc_json() {
+    local crates=("${@:2}")
+    RUSTC_BOOTSTRAP=1 CARGO_TARGET_DIR=$1 \
+        RUSTDOCFLAGS="-Zunstable-options --output-format json --document-private-items --document-hidden-items --cap-lints allow" \
+        cargo doc --quiet --locked --no-deps --lib "${crates[@]/#/--package=evenkeel-}"
+}
+
+# Runs the hosted sync against moto, an emulator of EKS, in the version whose responses are in tests/data/moto.
 moto() {
     local folder=$target/moto version=5.2.5
     if ! [ -e "$folder/$version" ]; then
@@ -244,7 +270,7 @@ fuzz() {
 
 fuzzer() { cargo fuzz "$1" --fuzz-dir tests/fuzz --sanitizer none --codegen-units 16 "${@:2}"; }
 
-# fuzz_one TARGET: tells in one line how it went, or everything when it found something.
+# fuzz_one TARGET: prints a one-line summary, or the whole log if the fuzzer found a fault.
 fuzz_one() {
     local target=$1 seconds=${EVENKEEL_FUZZ_SECONDS:-60} log="$work/fuzz-$1.log"
     mkdir -p "tests/fuzz/corpus/$target" "tests/fuzz/seeds/$target"
@@ -282,7 +308,7 @@ stage() {
 }
 
 default=(format licences build clients test demo lint)
-all=("${default[@]}" real-demo moto schedules fuzz)
+all=("${default[@]}" real-demo moto schedules semver fuzz)
 case $* in
     "") chosen=("${default[@]}") ;;
     --full) chosen=("${all[@]}") ;;
