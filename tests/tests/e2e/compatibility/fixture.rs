@@ -1,0 +1,199 @@
+//! The state that release 0.1.0 left behind, and the member clusters and agents that belong to it.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+    sync::Arc,
+};
+
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use evenkeel_store::{Change, Key, Precondition, Write};
+use evenkeel_tests::{
+    ca::{Identity, client_config},
+    clock::now,
+    harness::{Agent, ControlPlane, Dial, Folder, Target, etcd::Etcd, eventually},
+    kubeconfig::read_with_certificate,
+    wire::Endpoint,
+};
+use http::Method;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{
+    cloud::{CloudWrite, send_plain},
+    fixture_path,
+};
+use crate::e2e::ARRIVES;
+
+/// This variable passes the unpacked fixture to the test process that runs at the recorded time.
+const UNPACKED: &str = "EVENKEEL_TEST_UNPACKED_RELEASE";
+
+/// API objects by their URL paths.
+pub type Objects = BTreeMap<String, Value>;
+
+/// The unpacked `state.tar.gz`, with the contents of its `expected.json`.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Fixture {
+    #[serde(skip)]
+    folder: PathBuf,
+    /// When the released control plane stopped, in seconds since the Unix epoch.
+    stopped_at: i64,
+    /// The objects as the released control plane served them.
+    pub objects: Objects,
+    /// The objects in each member cluster.
+    pub members: BTreeMap<String, Objects>,
+    pub service_account_token: String,
+    pub cloud_writes: Vec<CloudWrite>,
+}
+
+impl Fixture {
+    /// Runs the calling test again in a child process whose wall clock continues where the recording stopped, so that
+    /// no certificate, token or timer has expired. Returns the fixture in the child, and `None` once the child passed.
+    pub fn at_recorded_time(module: &str, test: &str) -> Option<Self> {
+        if let Some(folder) = std::env::var_os(UNPACKED) {
+            return Some(Self::read(Path::new(&folder)));
+        }
+        let folder = Folder::new();
+        let mut tar = Command::new("tar");
+        tar.arg("-xzf").arg(fixture_path("state.tar.gz"));
+        let status = tar.current_dir(folder.path()).status().unwrap();
+        assert!(status.success(), "failed to unpack the fixture");
+
+        let clock = Dial::new(folder.path().join("clock"));
+        let offset = Self::read(folder.path()).stopped_at + 1 - now().as_second();
+        clock.set(&format!("{offset:+}"));
+        let (_crate, module) = module.split_once("::").unwrap();
+        let output = Command::new(std::env::current_exe().unwrap())
+            .args(["--exact", &format!("{module}::{test}")])
+            .envs(clock.variables())
+            .env_remove("FAKETIME_NO_CACHE")
+            .env(UNPACKED, folder.path())
+            .output()
+            .unwrap();
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        let passed = output.status.success() && stdout.contains(" 1 passed;");
+        assert!(passed, "{stdout}{stderr}");
+        None
+    }
+
+    fn read(folder: &Path) -> Self {
+        let json = fs::read(folder.join("expected.json")).unwrap();
+        Self {
+            folder: folder.into(),
+            ..serde_json::from_slice(&json).unwrap()
+        }
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.folder.join(name)
+    }
+
+    /// Returns the administrator's client certificate from the released `admin.kubeconfig`.
+    pub fn admin_identity(&self) -> Identity {
+        let kubeconfig = self.path("data/admin.kubeconfig");
+        read_with_certificate(&kubeconfig).unwrap().1
+    }
+
+    pub fn agent_identity(&self, cluster: &str) -> Identity {
+        let path = self.path(&format!("identities/{cluster}/client.pem"));
+        let pem = fs::read_to_string(path).unwrap();
+        Identity {
+            certificate: pem.clone(),
+            key: pem,
+        }
+    }
+
+    /// Returns a client that trusts only the released CA.
+    pub fn client(&self, control_plane: &ControlPlane, identity: Option<&Identity>) -> Endpoint {
+        let ca = fs::read_to_string(self.path("data/pki/ca.crt")).unwrap();
+        Endpoint {
+            tls: Arc::new(client_config(&ca, identity, &["h2"]).unwrap()),
+            ..control_plane.anonymous()
+        }
+    }
+
+    /// Starts an etcd that holds the recorded keys.
+    pub async fn start_etcd(&self) -> Etcd {
+        let etcd = Etcd::start_with(&["--unsafe-no-fsync"]);
+        let address = etcd.members[0].client;
+        let post = async |path: &str, body: Value| {
+            eventually("etcd accepts a write", ARRIVES, async || {
+                send_plain(address, Method::POST, path, None, &body.to_string()).await
+            })
+            .await;
+        };
+        // An upgrade does not set etcd's revision back, so it is advanced past the recorded ones. An agent deletes no
+        // object on behalf of a Work whose revision is lower than the one at which it applied the object.
+        let versions = self.objects.values().filter_map(|object| {
+            let version = object["metadata"]["resourceVersion"].as_str()?;
+            version.parse::<u64>().ok()
+        });
+        for _ in 0..versions.max().unwrap() {
+            post(
+                "/v3/kv/put",
+                json!({"key": BASE64_STANDARD.encode("/other")}),
+            )
+            .await;
+        }
+        let json = fs::read(self.path("etcd.json")).unwrap();
+        let pairs: Vec<Value> = serde_json::from_slice(&json).unwrap();
+        // etcd accepts at most 128 operations in a transaction.
+        for chunk in pairs.chunks(100) {
+            let puts = chunk.iter().map(|pair| json!({"requestPut": pair}));
+            post("/v3/kv/txn", json!({"success": puts.collect::<Vec<_>>()})).await;
+        }
+        etcd
+    }
+
+    /// Starts a simulated member with the recorded objects. They are written to its store directly to keep their UIDs,
+    /// because the UID of `kube-system` identifies the cluster.
+    pub async fn start_member(&self, cluster: &str) -> Target {
+        let target = Target::simulated(cluster, "eu-west-1").await;
+        let (store, kinds) = (&target.member().store, target.member().registry.table());
+        for object in self.members[cluster].values() {
+            let kind = match object["kind"].as_str() {
+                Some("Namespace") => kinds.find("", "v1", "namespaces"),
+                _ => kinds.find("apps", "v1", "deployments"),
+            };
+            let kind = kind.unwrap();
+            let mut object = object.clone();
+            let metadata = object["metadata"].as_object_mut().unwrap();
+            metadata.remove("resourceVersion");
+            let field = |name: &str| object["metadata"][name].as_str();
+            let key = Key::new(kind.resource(), field("namespace"), field("name").unwrap());
+            let current = store.get(&key);
+            let write = Write {
+                key,
+                precondition: current.map_or(Precondition::Absent, |current| {
+                    Precondition::At(current.revision)
+                }),
+                change: Change::Put(evenkeel_api::encode(&object, kind)),
+            };
+            store.commit(vec![write]).await.unwrap();
+        }
+        target
+    }
+
+    /// Starts an agent with the recorded identity, and without a token or a CA pin.
+    pub fn start_agent(&self, control_plane: &ControlPlane, member: &Target) -> Agent {
+        let name = &member.name;
+        let flags = [format!("--server=https://{}", control_plane.address)];
+        let mut agent = Agent::start(name, &flags, &member.kubeconfig, control_plane, &[]);
+        agent.kill();
+        let identity = self.path(&format!("identities/{name}"));
+        copy_folder(&identity, &agent.folder.path().join("identity"));
+        agent.start_again();
+        agent
+    }
+}
+
+/// Copies the contents of a folder with their permissions.
+pub fn copy_folder(from: &Path, to: &Path) {
+    let mut copy = Command::new("cp");
+    let status = copy.arg("-aT").args([from, to]).status().unwrap();
+    assert!(status.success(), "failed to copy {}", from.display());
+}

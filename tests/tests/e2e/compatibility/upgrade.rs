@@ -1,0 +1,289 @@
+//! This build opens a data directory, a backup and an etcd prefix of release 0.1.0, and finishes what was in progress.
+
+use std::{fs, time::Duration};
+
+use evenkeel_tests::{
+    cloud::{Cloud, variables},
+    harness::{ControlPlane, Target, Timings, eventually},
+    wire::Endpoint,
+};
+use http::{Method, StatusCode};
+use k8s_openapi::api::apps::v1::Deployment;
+use kube::Api;
+use serde_json::{Value, json};
+
+use super::{
+    cloud,
+    fixture::{Fixture, copy_folder},
+};
+use crate::e2e::ARRIVES;
+
+const CLUSTERS: &str = "/apis/cluster.karmada.io/v1alpha1/clusters";
+const BINDINGS: &str = "/apis/work.karmada.io/v1alpha2/namespaces/shop/resourcebindings";
+const HOSTED_CLUSTER: &str = "/apis/hosted.evenkeel.io/v1alpha1/hostedclusters/azure";
+const TIMERS: &str = "failover.evenkeel.io/unhealthy";
+
+/// The long grace period keeps the clusters Ready until their agents start.
+const TIMINGS: Timings = Timings {
+    monitor_grace: Duration::from_mins(2),
+    startup_grace: Duration::from_mins(2),
+    ..Timings::SHORT
+};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn from_a_data_directory() {
+    let Some(fixture) = Fixture::at_recorded_time(module_path!(), "from_a_data_directory") else {
+        return;
+    };
+    let (mut control_plane, cloud) = prepare(&fixture).await;
+    copy_folder(&fixture.path("data"), &control_plane.data_dir());
+    control_plane.start_again().await;
+    verify(&fixture, &mut control_plane, &cloud).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn from_a_backup() {
+    let Some(fixture) = Fixture::at_recorded_time(module_path!(), "from_a_backup") else {
+        return;
+    };
+    let (mut control_plane, cloud) = prepare(&fixture).await;
+    let backup = fixture.path("backup");
+    control_plane.command(&["restore", "--from", backup.to_str().unwrap()]);
+    // A backup holds only the store, so the operator restores the CA separately.
+    let pki = control_plane.data_dir().join("pki");
+    copy_folder(&fixture.path("data/pki"), &pki);
+    control_plane.start_again().await;
+    verify(&fixture, &mut control_plane, &cloud).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn from_an_etcd_prefix() {
+    let Some(fixture) = Fixture::at_recorded_time(module_path!(), "from_an_etcd_prefix") else {
+        return;
+    };
+    let etcd = fixture.start_etcd().await;
+    // The data directory stays empty, so the CA has to come from etcd.
+    let (mut control_plane, cloud) = prepare(&fixture).await;
+    let store = format!("{}/fleet", etcd.flag());
+    control_plane.start_again_with(&store).await;
+    verify(&fixture, &mut control_plane, &cloud).await;
+}
+
+/// Returns a stopped control plane with an empty data directory, and the cloud that it is configured to use.
+async fn prepare(fixture: &Fixture) -> (ControlPlane, Cloud) {
+    let operation = &fixture.objects[HOSTED_CLUSTER]["status"]["operation"];
+    let id = operation["id"].as_str().unwrap();
+    let (cloud, address) = cloud::replay(&fixture.cloud_writes, id).await;
+    let flags = ["--failover", "--hosted-refresh-interval=1s"];
+    let mut control_plane = ControlPlane::start_in(variables(address), TIMINGS, &flags).await;
+    control_plane.kill();
+    fs::remove_dir_all(control_plane.data_dir()).unwrap();
+    fs::create_dir(control_plane.data_dir()).unwrap();
+    (control_plane, cloud)
+}
+
+async fn verify(fixture: &Fixture, control_plane: &mut ControlPlane, cloud: &Cloud) {
+    assert_unchanged(fixture, control_plane, "/").await;
+    assert_credentials_keep_their_access(fixture, control_plane).await;
+    assert_hosted_operation_completes(fixture, control_plane, cloud).await;
+    // The controllers have now reconciled the objects. Without agents, no binding or Work may have changed.
+    assert_unchanged(fixture, control_plane, "/apis/work.karmada.io/").await;
+    assert_failover_timer_continues(fixture, control_plane).await;
+    assert_eviction_and_removal_complete(fixture, control_plane).await;
+}
+
+/// Reads the recorded objects below a path with the released `admin.kubeconfig`, and compares them with the recording.
+async fn assert_unchanged(fixture: &Fixture, control_plane: &ControlPlane, prefix: &str) {
+    let admin = fixture.client(control_plane, Some(&fixture.admin_identity()));
+    let mut connection = admin.connect().await.unwrap();
+    let mut differences = Vec::new();
+    for (path, recorded) in &fixture.objects {
+        if !path.starts_with(prefix) {
+            continue;
+        }
+        let response = connection.get(path).await.unwrap();
+        assert_eq!(response.code, StatusCode::OK, "{path}: {}", response.text());
+        compare(path, recorded, &response.json().unwrap(), &mut differences);
+    }
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
+}
+
+/// Lists the recorded values that `current` lacks. New fields are compatible, and so is a change of wording.
+fn compare(path: &str, recorded: &Value, current: &Value, differences: &mut Vec<String>) {
+    const VOLATILE: [&str; 6] = [
+        ".metadata.resourceVersion",
+        ".metadata.managedFields",
+        ".status.lastRefreshTime",
+        ".message",
+        // This kubeconfig holds the address of the server, whose port is a new one.
+        "/cluster-info.data.kubeconfig",
+        // The timer goes on, which `assert_failover_timer_continues` checks.
+        TIMERS,
+    ];
+    let is_conflict_text = path.contains(".status.conflicts[") && path.ends_with("].reason");
+    if is_conflict_text || VOLATILE.iter().any(|suffix| path.ends_with(suffix)) {
+        return;
+    }
+    match (recorded, current) {
+        (Value::Object(fields), Value::Object(_)) => {
+            for (name, value) in fields {
+                compare(
+                    &format!("{path}.{name}"),
+                    value,
+                    &current[name],
+                    differences,
+                );
+            }
+        }
+        (Value::Array(items), Value::Array(others)) if items.len() == others.len() => {
+            for (index, (item, other)) in items.iter().zip(others).enumerate() {
+                compare(&format!("{path}[{index}]"), item, other, differences);
+            }
+        }
+        _ if recorded == current => {}
+        _ => differences.push(format!("{path} was {recorded} and is now {current}")),
+    }
+}
+
+async fn assert_credentials_keep_their_access(fixture: &Fixture, control_plane: &ControlPlane) {
+    let get =
+        async |client: &Endpoint, path: &str| client.once(Method::GET, path, None).await.unwrap();
+    let reader = Endpoint {
+        bearer: Some(fixture.service_account_token.clone()),
+        ..fixture.client(control_plane, None)
+    };
+    for (path, code) in [("configmaps/settings", 200), ("secrets/database", 403)] {
+        let response = get(&reader, &format!("/api/v1/namespaces/shop/{path}")).await;
+        assert_eq!(response.code, code, "{path}: {}", response.text());
+    }
+    for (cluster, code) in [("alpha", 200), ("removed", 403)] {
+        let agent = fixture.client(control_plane, Some(&fixture.agent_identity(cluster)));
+        let works = format!("/apis/work.karmada.io/v1alpha1/namespaces/karmada-es-{cluster}/works");
+        let response = get(&agent, &works).await;
+        assert_eq!(response.code, code, "{cluster}: {}", response.text());
+        // These words are protocol: a 0.1.0 agent recognizes its removal by them.
+        let reports_removal = response.text().contains("was removed from the fleet");
+        assert_eq!(reports_removal, code == 403, "{}", response.text());
+    }
+}
+
+async fn wait_for(control_plane: &ControlPlane, path: &str, what: &str, test: fn(&Value) -> bool) {
+    eventually(what, ARRIVES, async || {
+        let object = control_plane.object(path).await?;
+        test(&object).then_some(()).ok_or(object.to_string())
+    })
+    .await;
+}
+
+async fn assert_hosted_operation_completes(
+    fixture: &Fixture,
+    control_plane: &ControlPlane,
+    cloud: &Cloud,
+) {
+    eventually("the stored operation ID is polled", ARRIVES, async || {
+        let log = cloud.log();
+        let mut polls = log
+            .iter()
+            .filter(|entry| entry.path.contains("/operations/"));
+        let found = polls.any(|entry| entry.status == 200);
+        found.then_some(()).ok_or(format!("{log:?}"))
+    })
+    .await;
+    cloud.finish(cloud::CLUSTER).unwrap();
+    let refresh = json!({"metadata": {"annotations": {"hosted.evenkeel.io/refresh": "upgraded"}}});
+    let mut admin = control_plane.admin_endpoint().connect().await.unwrap();
+    admin.patch(HOSTED_CLUSTER, &refresh).await.unwrap();
+    let what = "the hosted operation succeeds";
+    wait_for(control_plane, HOSTED_CLUSTER, what, |hosted| {
+        let status = &hosted["status"];
+        status["operation"]["outcome"] == "Succeeded"
+            && status["aksStatus"]["syncedSpec"]["tags"]["team"] == "b"
+    })
+    .await;
+
+    // The disputed node count is still a conflict: it was neither adopted nor pushed, and no request was repeated.
+    let recorded = &fixture.objects[HOSTED_CLUSTER];
+    let current = control_plane.object(HOSTED_CLUSTER).await.unwrap();
+    for pointer in [
+        "/spec",
+        "/status/operation/token",
+        "/status/conflicts/0/path",
+        "/status/aksStatus/syncedSpec/nodePools/1/disputed",
+    ] {
+        let expected = recorded.pointer(pointer).expect(pointer);
+        assert_eq!(current.pointer(pointer), Some(expected), "{pointer}");
+    }
+    let mut writes = cloud.log();
+    writes.retain(|entry| entry.method != "GET" && entry.path.starts_with("/subscriptions/"));
+    assert!(writes.is_empty(), "{writes:?}");
+}
+
+/// The timer pauses until the agent reports again, and keeps the time that it counted before the upgrade.
+async fn assert_failover_timer_continues(fixture: &Fixture, control_plane: &ControlPlane) {
+    let path = format!("{BINDINGS}/unhealthy-deployment");
+    let timer_of = |binding: &Value| {
+        let timers = binding["metadata"]["annotations"][TIMERS].as_str();
+        serde_json::from_str::<Value>(timers.unwrap_or("{}")).unwrap()["alpha"].take()
+    };
+    let recorded = timer_of(&fixture.objects[&path])["unhealthySeconds"]
+        .as_i64()
+        .unwrap();
+    eventually("the failover timer pauses", ARRIVES, async || {
+        let timer = timer_of(&control_plane.object(&path).await?);
+        let continued = timer["unhealthySeconds"].as_i64() > Some(recorded);
+        let paused = timer["health"] == "Unknown";
+        (continued && paused).then_some(()).ok_or(timer.to_string())
+    })
+    .await;
+}
+
+async fn assert_eviction_and_removal_complete(fixture: &Fixture, control_plane: &mut ControlPlane) {
+    let alpha = fixture.start_member("alpha").await;
+    let beta = fixture.start_member("beta").await;
+    let leaving = fixture.start_member("leaving").await;
+    let _agents =
+        [&alpha, &beta, &leaving].map(|member| fixture.start_agent(control_plane, member));
+
+    let on_alpha = [("divided", 3), ("evicted", 2), ("unhealthy", 2)];
+    wait_for_deployments(fixture, &alpha, &on_alpha).await;
+    wait_for_deployments(fixture, &leaving, &[]).await;
+    wait_for(control_plane, CLUSTERS, "the removal ends", |list| {
+        let clusters = list["items"].as_array().into_iter().flatten();
+        let names = clusters.map(|cluster| &cluster["metadata"]["name"]);
+        names.eq(&[json!("alpha"), json!("beta")])
+    })
+    .await;
+
+    // After a start, evictions wait for one grace period. The agents run now, so that period can be short.
+    let grace = "--cluster-monitor-grace-period";
+    control_plane
+        .start_again_without(&format!("{grace}=2m"))
+        .await;
+    control_plane.start_again_with(&format!("{grace}=4s")).await;
+    wait_for_deployments(fixture, &beta, &[("divided", 1)]).await;
+    let binding = format!("{BINDINGS}/evicted-deployment");
+    wait_for(control_plane, &binding, "the eviction ends", |binding| {
+        binding["spec"]["gracefulEvictionTasks"][0].is_null()
+    })
+    .await;
+}
+
+/// Waits until a member runs exactly these Deployments with these replicas. None of them may have been recreated.
+async fn wait_for_deployments(fixture: &Fixture, member: &Target, expected: &[(&str, i32)]) {
+    let api = Api::<Deployment>::namespaced(member.client.clone(), "shop");
+    let what = format!("{} runs {expected:?}", member.name);
+    eventually(&what, ARRIVES, async || {
+        let list = api.list(&kube::api::ListParams::default()).await.unwrap();
+        let mut found = Vec::new();
+        for deployment in &list {
+            let name = deployment.metadata.name.as_deref().unwrap();
+            let path = format!("/apis/apps/v1/namespaces/shop/deployments/{name}");
+            let uid = fixture.members[&member.name][&path]["metadata"]["uid"].as_str();
+            assert_eq!(deployment.metadata.uid.as_deref(), uid, "{name}");
+            found.push((name, deployment.spec.as_ref().unwrap().replicas.unwrap()));
+        }
+        let matches = found == expected;
+        matches.then_some(()).ok_or(format!("{found:?}"))
+    })
+    .await;
+}
