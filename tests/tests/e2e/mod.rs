@@ -25,6 +25,7 @@ mod isolation;
 mod join;
 mod kubectl;
 mod linearizable;
+mod manual;
 mod member;
 mod placement;
 mod policies;
