@@ -1,8 +1,8 @@
-//! Server-side apply of a Deployment through the whole handler, with the defaults, rules and warnings of its kind; without
-//! sockets, access rules and disk.
+//! Benchmarks server-side apply of a Deployment through the whole handler, including defaulting, validation and warnings,
+//! but without sockets, RBAC or disk.
 //!
-//! `cargo bench -p evenkeel-control-plane --bench apply --profile release`: as the program is built. The lighter linking of
-//! benches takes a third longer for it.
+//! `cargo bench -p evenkeel-control-plane --bench apply --profile release` measures the code as it is released. With the
+//! lighter link-time optimization of the bench profile, an apply takes a third longer.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ impl Authorizer for AllowAll {
     }
 }
 
-/// A Deployment as charts have it: two containers with ports, environment, resources and probes.
+/// Returns a Deployment like those of Helm charts: two containers with ports, environment, resources and probes.
 fn deployment(image: &str) -> Bytes {
     let text = include_str!("deployment.json");
     let text = text.replace("$NAME", "d").replace("$IMAGE", image);

@@ -1,4 +1,4 @@
-//! Reading objects that clients send into typed ones: where a type is wrong, and which fields nobody knows.
+//! Decodes client JSON into typed objects, reporting the field path of a type error and collecting unknown fields for pruning.
 
 use std::{cell::RefCell, fmt};
 
@@ -11,25 +11,25 @@ use serde_json::Value;
 
 use crate::field::{FieldError, FieldErrorKind};
 
-/// One step of a path: a field, or an index of a list.
+/// One segment of a field path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// A field of a struct or a key of a map.
     Field(String),
-    /// A place in a list.
+    /// An index into a list.
     Index(usize),
 }
 
-/// What reading found.
+/// A decoded object, and the fields that decoding ignored.
 #[derive(Clone, Debug)]
 pub struct Reading<T> {
     /// The typed object.
     pub value: T,
-    /// Fields that the type does not know or that are `null`, as steps from the top, in the order met.
+    /// The paths of the unknown and `null` fields, in the order of their occurrence.
     pub dropped: Vec<Vec<Step>>,
 }
 
-/// Reads a value that is the field `root` (`spec`) of an object. An error names the place and what was expected there.
+/// Decodes the value of an object's field `root`, such as `spec`. An error names the field path and the expected type.
 pub fn read<'de, T: Deserialize<'de>>(
     value: &'de Value,
     root: &str,
@@ -56,7 +56,7 @@ pub fn read<'de, T: Deserialize<'de>>(
     }
 }
 
-/// Takes the fields out of a value that reading dropped.
+/// Removes the fields that decoding dropped from a value.
 pub fn prune(value: &mut Value, dropped: &[Vec<Step>]) {
     for steps in dropped {
         let Some((Step::Field(last), above)) = steps.split_last() else {
@@ -74,7 +74,7 @@ pub fn prune(value: &mut Value, dropped: &[Vec<Step>]) {
     }
 }
 
-/// What is at a place.
+/// Returns the value at a field path.
 pub fn reach<'v>(value: &'v Value, steps: &[Step]) -> Option<&'v Value> {
     steps.iter().try_fold(value, |value, step| match step {
         Step::Field(name) => value.get(name),
@@ -82,7 +82,7 @@ pub fn reach<'v>(value: &'v Value, steps: &[Step]) -> Option<&'v Value> {
     })
 }
 
-/// The path of a place below the field `root`: `spec.taints[0].key`.
+/// Formats a field path below the field `root`, such as `spec.taints[0].key`.
 pub fn path(root: &str, steps: &[Step]) -> String {
     let mut text = root.to_owned();
     for step in steps {
@@ -102,7 +102,7 @@ pub fn path(root: &str, steps: &[Step]) -> String {
     text
 }
 
-/// Why a value does not have the type, and where.
+/// A type error and its field path.
 #[derive(Debug)]
 struct Problem {
     text: String,
@@ -126,7 +126,7 @@ impl de::Error for Problem {
     }
 }
 
-/// The way to a value, on the stack: every field of every write is passed, and hardly any has to be named.
+/// The path to a value, as a linked list on the stack. Every field of every write is visited, but few paths are ever needed.
 enum Trail<'r> {
     Top,
     Field(&'r Self, &'r str),
@@ -154,7 +154,7 @@ struct Reader<'de, 'r> {
 }
 
 impl<'de> Reader<'de, '_> {
-    /// Reads what lies one step further down.
+    /// Decodes a child value, and attaches its path to an error that has none yet.
     fn below<S: DeserializeSeed<'de>>(
         self,
         value: &'de Value,
@@ -218,7 +218,7 @@ impl<'de> Deserializer<'de> for Reader<'de, '_> {
         visitor.visit_newtype_struct(self)
     }
 
-    /// A list is no struct, although derived readers would take one.
+    /// Rejects a list, which serde's derived deserializers would accept for a struct.
     fn deserialize_struct<V: Visitor<'de>>(
         self,
         _: &'static str,
@@ -286,7 +286,7 @@ impl<'de> MapAccess<'de> for Fields<'de, '_> {
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Problem> {
         let Some((name, value)) = self.value.take() else {
-            return Err(de::Error::custom("a value without its name"));
+            return Err(de::Error::custom("a map value has no key"));
         };
         let trail = Trail::Field(self.reader.trail, name);
         self.reader.below(value, &trail, seed)
@@ -333,7 +333,7 @@ mod tests {
             "priority": 0, "association": false, "schedulerName": null, "odd": [1],
             "placement": {"clusterTolerations": [{"key": "a", "what": 1}]},
         });
-        let reading = read::<PropagationSpec>(&spec, "spec").expect("the types are right");
+        let reading = read::<PropagationSpec>(&spec, "spec").expect("valid types");
         let dropped = reading.dropped.clone();
         prune(&mut spec, &dropped);
         let kept = json!({
@@ -349,7 +349,7 @@ mod tests {
             json!({"workload": {"manifests": [{"a": null, "b": {"c": [null, 1.5, "x"]}}]}});
         let before = spec.clone();
         let dropped = read::<WorkSpec>(&spec, "spec")
-            .expect("the types are right")
+            .expect("valid types")
             .dropped;
         prune(&mut spec, &dropped);
         assert_eq!(spec, before);
@@ -399,7 +399,7 @@ mod tests {
     }
 
     proptest! {
-        /// Reading arbitrary JSON ends; what is read once and pruned reads again with nothing left to drop.
+        /// Decoding arbitrary JSON terminates, and decoding the pruned value drops nothing more.
         #[test]
         fn reading_any_json_ends(value in any_json()) {
             let mut pruned = value.clone();

@@ -1,5 +1,5 @@
-//! What must hold of every parser that faces the network, whatever it is given. Each function takes arbitrary bytes;
-//! property tests call them on every run, and libFuzzer in `tests/fuzz`.
+//! Fuzz targets: the invariants of every parser that handles network input. Each function takes arbitrary bytes. Property
+//! tests call them on every run, and libFuzzer calls them from `tests/fuzz`.
 
 use std::sync::LazyLock;
 
@@ -28,7 +28,7 @@ use serde_json::{Value, json};
 /// How much larger a patched document may be than the document and its patch.
 const GROWTH: usize = 64;
 
-/// The merge schemas of a kind of Kubernetes' own, and of a definition with every type of list and map.
+/// The merge schemas of a built-in kind, and of a CRD with every type of list and map.
 static TYPES: LazyLock<[TypeRef; 2]> = LazyLock::new(|| {
     let builtin = Schemas::from_gzip(include_bytes!("../data/api-vectors/merge-schema.json.gz"))
         .ok()
@@ -52,7 +52,7 @@ static TYPES: LazyLock<[TypeRef; 2]> = LazyLock::new(|| {
     [builtin, custom]
 });
 
-/// Paths: what is understood has no empty parts, and nothing is understood twice.
+/// Checks that a parsed URL path has no empty segments.
 pub fn path(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
@@ -73,7 +73,7 @@ pub fn path(bytes: &[u8]) {
     }
 }
 
-/// Queries, and the options that they make.
+/// Checks that parsing a query, its options and an `Accept` header does not panic.
 pub fn query(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
@@ -88,7 +88,7 @@ pub fn query(bytes: &[u8]) {
     let _ = Accept::parse(text);
 }
 
-/// Selectors: one that is empty takes everything.
+/// Checks that an empty selector matches everything, and that a selector for one name matches no other.
 pub fn selector(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
@@ -102,20 +102,20 @@ pub fn selector(bytes: &[u8]) {
         if let Some(name) = fields.required("metadata.name") {
             assert!(
                 !fields.matches(|_| "/") || name == "/",
-                "{text:?} takes another name than {name}"
+                "{text:?} matches a name other than {name}"
             );
         }
     }
 }
 
-/// Request bodies: neither parser panics.
+/// Checks that the JSON and YAML body parsers do not panic.
 pub fn object(bytes: &[u8]) {
     let _ = body::json(bytes);
     let _ = body::yaml(bytes);
 }
 
-/// JSON patches: bytes are a document and a patch, apart at the first line feed. No patch makes a document grow beyond
-/// all bounds.
+/// Checks that a JSON patch or merge patch cannot grow a document without bound. The input is a document and a patch,
+/// separated by the first newline.
 pub fn json_patch(bytes: &[u8]) {
     let Some(end) = bytes.iter().position(|byte| *byte == b'\n') else {
         return;
@@ -141,15 +141,15 @@ pub fn json_patch(bytes: &[u8]) {
     }
 }
 
-/// Bytes as two JSON documents, apart at the first line feed.
+/// Parses two JSON documents that are separated by the first newline.
 fn two(bytes: &[u8]) -> Option<(Value, Value)> {
     let end = bytes.iter().position(|byte| *byte == b'\n')?;
     let read = |bytes: &[u8]| body::json(bytes).ok();
     Some((read(&bytes[..end])?, read(&bytes[end + 1..])?))
 }
 
-/// fieldsV1: what is read is written as a set that reads the same, and the algebra of sets holds for it. Bytes are one
-/// set, or two, apart at the first line feed.
+/// Checks that fieldsV1 survives a round trip and obeys the laws of set algebra. The input is one set, or two that are
+/// separated by the first newline.
 pub fn fields(bytes: &[u8]) {
     let end = bytes.iter().position(|byte| *byte == b'\n');
     let (first, second) = bytes.split_at(end.unwrap_or(bytes.len()));
@@ -160,14 +160,13 @@ pub fn fields(bytes: &[u8]) {
     let b = read(second.get(1..).unwrap_or_default()).unwrap_or_default();
     for set in [&a, &b] {
         let written = set.to_fields_v1();
-        let again =
-            FieldSet::from_fields_v1(&written).expect("what was written is a set of fields");
+        let again = FieldSet::from_fields_v1(&written).expect("encoded fieldsV1 must decode again");
         assert_eq!(again.to_fields_v1(), written);
         assert_eq!(&again, set, "{written}");
     }
     let union = a.union(&b);
-    assert_eq!(union, b.union(&a), "a union has no order");
-    assert_eq!(union.union(&a), union, "what is there is not added");
+    assert_eq!(union, b.union(&a), "union is commutative");
+    assert_eq!(union.union(&a), union, "union is idempotent");
     assert!(a.is_subset(&union) && b.is_subset(&union));
     let common = a.intersection(&b);
     assert!(common.is_subset(&a) && common.is_subset(&b));
@@ -175,7 +174,7 @@ pub fn fields(bytes: &[u8]) {
     assert_eq!(
         a.clone().difference(&b).union(&common),
         a,
-        "two parts make the whole"
+        "difference and intersection partition a set"
     );
     assert!(a.difference(&b).intersection(&b).is_empty());
 }
@@ -191,8 +190,8 @@ fn manager(name: &str, api_version: &str) -> Manager {
     }
 }
 
-/// Server-side apply: bytes are a stored object and a configuration, apart at the first line feed. An apply is refused
-/// or taken; one that was taken changes nothing when it comes again, and nobody conflicts with a forced one.
+/// Checks that server-side apply is idempotent and that a forced apply never conflicts. The input is a stored object and a
+/// configuration, separated by the first newline.
 pub fn apply(bytes: &[u8]) {
     let Some((live, config)) = two(bytes) else {
         return;
@@ -216,31 +215,31 @@ pub fn apply(bytes: &[u8]) {
                     panic!("a forced apply conflicts: {conflicts:?}")
                 }
                 Err(ApplyError::Invalid(PatchError::Rejected | PatchError::TooLarge(_))) => {
-                    panic!("an apply fails as a JSON patch does")
+                    panic!("an apply returned a JSON patch error")
                 }
                 Err(ApplyError::Invalid(_)) => {}
-                // A configuration without a field owns nothing, as with the reference server: the object stays untracked.
+                // As in kube-apiserver, a configuration without fields owns nothing, so the object stays untracked.
                 Ok(once) if !owns(&once, "one") => {}
                 Ok(once) => {
                     let again = |object: &Value| {
                         run(Some(object), "one", false)
-                            .unwrap_or_else(|error| panic!("what was taken is refused: {error}"))
+                            .unwrap_or_else(|error| panic!("a repeated apply failed: {error}"))
                     };
                     let twice = again(&once);
-                    // What a client wrote into managedFields is put in order by the first apply after it.
+                    // The first apply normalizes managedFields that a client wrote.
                     let tidy = live.is_none_or(|live| live["metadata"]["managedFields"].is_null());
                     assert!(
                         !tidy || content(&twice) == content(&once),
-                        "the same again changes {once} to {twice}"
+                        "a repeated apply changes {once} to {twice}"
                     );
-                    assert_eq!(again(&twice), twice, "the same again changes who owns what");
+                    assert_eq!(again(&twice), twice, "a repeated apply changes ownership");
                 }
             }
         }
     }
 }
 
-/// An object without its owners.
+/// Returns an object without its managedFields.
 fn content(object: &Value) -> Value {
     let mut object = object.clone();
     if let Some(metadata) = object["metadata"].as_object_mut() {
@@ -257,8 +256,8 @@ fn owns(object: &Value, manager: &str) -> bool {
         .any(|entry| entry["manager"] == manager && entry["operation"] == "Apply")
 }
 
-/// Ownership of creates and updates: bytes are an object and its next state, apart at the first line feed. Whatever
-/// clients write into managedFields, what is stored can be read.
+/// Checks that creates and updates store valid managedFields, whatever a client writes there. The input is an object and its
+/// next state, separated by the first newline.
 pub fn update(bytes: &[u8]) {
     let Some((first, second)) = two(bytes) else {
         return;
@@ -277,8 +276,8 @@ pub fn update(bytes: &[u8]) {
     }
 }
 
-/// Strategic merge: bytes are an object and a patch, apart at the first line feed. It is refused or taken, and makes
-/// nothing grow beyond all bounds.
+/// Checks that a strategic merge patch cannot grow an object without bound. The input is an object and a patch, separated by
+/// the first newline.
 pub fn strategic_merge(bytes: &[u8]) {
     let Some(end) = bytes.iter().position(|byte| *byte == b'\n') else {
         return;
@@ -296,13 +295,13 @@ pub fn strategic_merge(bytes: &[u8]) {
                 "a merge is no larger than both: {merged}"
             ),
             Err(PatchError::Internal(_) | PatchError::BadRequest(_)) => {}
-            Err(error) => panic!("a merge fails as a JSON patch does: {error:?}"),
+            Err(error) => panic!("a merge returned a JSON patch error: {error:?}"),
         }
     }
 }
 
-/// Quantities: what is read is printed as a text that reads as the same amount. The text need not be the same again:
-/// `62.5Ki` is printed `64000`, and that `64k`, as the reference server has it.
+/// Checks that a printed quantity parses to the same amount. The text may change: as in kube-apiserver, `62.5Ki` is printed
+/// as `64000`, and that as `64k`.
 pub fn quantity(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
@@ -320,7 +319,7 @@ pub fn quantity(bytes: &[u8]) {
     let _ = amount.plus(amount).times(u32::MAX).to_string();
 }
 
-/// Continue tokens: one that is read goes on at the same place when it is written again.
+/// Checks that a continue token survives a round trip.
 pub fn token(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
@@ -334,11 +333,11 @@ pub fn token(bytes: &[u8]) {
     }
 }
 
-/// Messages of Kubernetes' own kinds: refused or decoded.
+/// Checks that decoding protobuf messages of built-in kinds does not panic.
 pub fn message(bytes: &[u8]) {
     let _ = protobuf::object(bytes);
     let _ = protobuf::delete_options(bytes);
-    // Without an envelope too: chance does not spell a kind's name.
+    // Also decode without an envelope, because random input never spells a kind's name.
     for (version, kind) in [
         ("apps/v1", "Deployment"),
         ("apiextensions.k8s.io/v1", "CustomResourceDefinition"),
@@ -348,8 +347,8 @@ pub fn message(bytes: &[u8]) {
     }
 }
 
-/// Rules at work: bytes are a rule and an object, apart at the first line feed. A rule that a definition may have ends,
-/// whatever it is given.
+/// Checks that an accepted CEL validation rule terminates on any object. The input is a rule and an object, separated by the
+/// first newline.
 pub fn cel(bytes: &[u8]) {
     let mut parts = bytes.splitn(2, |byte| *byte == b'\n');
     let (Some(rule), Some(object)) = (parts.next(), parts.next()) else {
@@ -370,8 +369,8 @@ pub fn cel(bytes: &[u8]) {
     }
 }
 
-/// Schemas: bytes are an `openAPIV3Schema` and an object, apart at the first line feed. A schema is refused or holds for
-/// any object.
+/// Checks that validating a CRD schema, and an object against it, does not panic. The input is an `openAPIV3Schema` and an
+/// object, separated by the first newline.
 pub fn schema(bytes: &[u8]) {
     let mut parts = bytes.splitn(2, |byte| *byte == b'\n');
     let part = |bytes: Option<&[u8]>| serde_json::from_slice::<Value>(bytes.unwrap_or_default());
@@ -384,7 +383,7 @@ pub fn schema(bytes: &[u8]) {
     }
 }
 
-/// Rules of schemas: any text is refused or compiled.
+/// Checks that compiling any text as a CEL rule or `messageExpression` does not panic.
 pub fn rule(bytes: &[u8]) {
     if let Ok(text) = std::str::from_utf8(bytes) {
         admit(&ruled(text, None));
@@ -392,7 +391,7 @@ pub fn rule(bytes: &[u8]) {
     }
 }
 
-/// A schema with a rule over a bit of everything, and what makes its message.
+/// Returns a schema with fields of many types and one CEL rule, with an optional `messageExpression`.
 fn ruled(rule: &str, message: Option<&str>) -> Value {
     let mut rule = json!({"rule": rule});
     if let Some(message) = message {
@@ -408,7 +407,7 @@ fn ruled(rule: &str, message: Option<&str>) -> Value {
     })
 }
 
-/// What the server does with a definition of this schema before it stores it; whether it does.
+/// Defaults and validates a CRD with this schema as the server does, and returns whether it is accepted.
 fn admit(schema: &Value) -> bool {
     let mut definition = json!({
         "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
@@ -427,7 +426,7 @@ fn admit(schema: &Value) -> bool {
 mod tests {
     use super::*;
 
-    /// Else the rules of [`cel`] would never run.
+    /// If every rule were rejected, [`cel`] would never evaluate one.
     #[test]
     fn a_plain_rule_is_admitted_and_runs() {
         let schema = ruled("self.n > 1 && self.m.all(k, k != 'x')", None);

@@ -1,4 +1,4 @@
-//! One decision by RBAC, in a policy of 1,000 namespaces with a role and two bindings each, and some wide ClusterRoles.
+//! Benchmarks one RBAC decision against 1,000 namespaces, each with a Role and two bindings, and some large ClusterRoles.
 //!
 //! `cargo bench -p evenkeel-api --bench authorize`
 
@@ -12,7 +12,7 @@ use evenkeel_api::auth::{
 use serde_json::{Value, json};
 
 fn parse<T: serde::de::DeserializeOwned>(value: Value) -> T {
-    serde_json::from_value(value).expect("of the right shape")
+    serde_json::from_value(value).expect("a valid RBAC object")
 }
 
 fn policy() -> Policy {

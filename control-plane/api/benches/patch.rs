@@ -1,4 +1,4 @@
-//! What applies and ownership cost: `cargo bench -p evenkeel-api --bench patch`.
+//! Benchmarks server-side apply, strategic merge and field ownership tracking: `cargo bench -p evenkeel-api --bench patch`.
 
 use std::hint::black_box;
 
@@ -53,7 +53,7 @@ fn deployment(image: &str) -> Value {
     })
 }
 
-/// A Cluster with about 7 kB of status.
+/// Returns a Cluster with about 7 kB of status.
 fn cluster(beat: u32) -> Value {
     let enablements = (0..30)
         .map(|group| {

@@ -1,5 +1,5 @@
-//! What requests cost inside the server, without sockets and TLS: the renewal of a lease, a status write of an agent,
-//! reads, lists and the delivery of events.
+//! Benchmarks request handling without sockets or TLS: Lease renewals, status writes of agents, gets, lists and the
+//! delivery of watch events.
 //!
 //! `cargo bench -p evenkeel-api --bench requests`
 
@@ -45,14 +45,14 @@ async fn send(server: &Arc<Server>, method: &str, path: &str, type_: &str, body:
         .to_bytes()
 }
 
-/// Reads a list as a connection does, a piece at a time: how many bytes it has.
+/// Reads a list frame by frame, as a connection does, and returns its size in bytes.
 async fn list(server: &Arc<Server>, path: &str) -> usize {
     let request = Request::get(path).body(Full::new(Bytes::new()));
     let response = server.answer(request.expect("a request")).await;
     assert_eq!(response.status(), StatusCode::OK, "{path}");
     let (mut body, mut bytes) = (response.into_body(), 0);
     while let Some(frame) = body.frame().await {
-        bytes += frame.expect("a piece").data_ref().map_or(0, Bytes::len);
+        bytes += frame.expect("a frame").data_ref().map_or(0, Bytes::len);
     }
     bytes
 }
@@ -77,7 +77,7 @@ async fn start() -> Arc<Server> {
     server
 }
 
-/// A lease as agents write it, about 500 bytes.
+/// Returns a Lease as agents write it, about 500 bytes.
 fn lease(second: u64) -> Value {
     json!({
         "apiVersion": "coordination.k8s.io/v1",
@@ -98,7 +98,7 @@ fn lease(second: u64) -> Value {
     })
 }
 
-/// A status as agents write it, about 7 kB.
+/// Returns a status as agents write it, about 7 kB.
 fn status(round: u64) -> Value {
     let enablements = (0..40)
         .map(|group| {

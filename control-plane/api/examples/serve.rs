@@ -1,4 +1,4 @@
-//! Serves a few kinds over plain HTTP, from memory, to anybody: for trying the server with kubectl and other clients.
+//! An in-memory API server with a few kinds, over plain HTTP and without authentication, to try with kubectl or other clients.
 //!
 //! `cargo run -p evenkeel-api --example serve -- 127.0.0.1:8080`
 

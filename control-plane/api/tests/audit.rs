@@ -1,4 +1,4 @@
-//! The audit log, seen from outside: which lines requests leave, and what is in them.
+//! Tests of the audit log: which requests produce events, and what the events contain.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use http_body_util::{BodyExt as _, Full};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-/// Must be nowhere.
+/// Confidential content that must not appear in any log, metric or error.
 const MARK: &str = "m4rk3d-c0nt3nt";
 
 #[derive(Default)]
@@ -27,13 +27,13 @@ impl Sink for Lines {
 }
 
 impl Lines {
-    /// The events since the last call.
+    /// Returns the events that were logged since the last call.
     fn take(&self) -> Vec<Value> {
         let lines = std::mem::take(&mut *self.0.lock());
         lines
             .iter()
             .map(|line| {
-                assert!(!line.contains(&b'\n'), "a line has one line");
+                assert!(!line.contains(&b'\n'), "an event must be one line");
                 serde_json::from_slice(line).expect("JSON")
             })
             .collect()
@@ -85,7 +85,7 @@ const ALICE: (&str, &str) = ("authorization", "Bearer token-of-alice");
 const EVE: (&str, &str) = ("authorization", "Bearer token-of-eve");
 const WIDGETS: &str = "/apis/test.example.io/v1/namespaces/a/widgets";
 
-/// Whether everything that is expected is there; `null` stands for what must be absent.
+/// Returns whether `actual` contains all of `expected`, in which `null` marks a field that must be absent.
 fn has(found: &Value, expected: &Value) -> bool {
     match expected {
         Value::Object(fields) => fields
@@ -115,7 +115,7 @@ async fn a_request_has_a_line() {
     let large = widget.replace("\"small\"", &note);
     let cases = [
         (
-            "a create has its body and the answer, and the name that was made",
+            "a create logs the request and response bodies",
             "POST",
             WIDGETS,
             vec![ALICE, ("user-agent", "test/1")],
@@ -132,7 +132,7 @@ async fn a_request_has_a_line() {
             }),
         ),
         (
-            "what was refused says why",
+            "a rejected request logs its Status",
             "POST",
             WIDGETS,
             vec![ALICE],
@@ -143,7 +143,7 @@ async fn a_request_has_a_line() {
             }),
         ),
         (
-            "a read has no answer in it",
+            "a read logs no response body",
             "GET",
             WIDGETS,
             vec![ALICE],
@@ -151,7 +151,7 @@ async fn a_request_has_a_line() {
             json!({"verb": "list", "requestObject": null, "responseObject": null, "responseStatus": {"code": 200}}),
         ),
         (
-            "a patch in YAML is shown as what it stands for",
+            "a YAML patch is logged as JSON",
             "PATCH",
             &patched,
             vec![ALICE, ("content-type", "application/apply-patch+yaml")],
@@ -162,7 +162,7 @@ async fn a_request_has_a_line() {
             }),
         ),
         (
-            "who may not is forbidden",
+            "a forbidden request logs the decision",
             "DELETE",
             &named,
             vec![EVE],
@@ -173,7 +173,7 @@ async fn a_request_has_a_line() {
             }),
         ),
         (
-            "somebody else's token is nobody's",
+            "an unknown token logs no user",
             "GET",
             &named,
             vec![("authorization", "Bearer guess")],
@@ -184,7 +184,7 @@ async fn a_request_has_a_line() {
             }),
         ),
         (
-            "who acts as somebody else is named beside them",
+            "impersonation logs both users",
             "GET",
             &named,
             vec![ALICE, ("impersonate-user", "eve")],
@@ -194,7 +194,7 @@ async fn a_request_has_a_line() {
             }),
         ),
         (
-            "a body that is no object is left out",
+            "a malformed body is omitted",
             "POST",
             WIDGETS,
             vec![ALICE],
@@ -202,7 +202,7 @@ async fn a_request_has_a_line() {
             json!({"requestObject": null, "responseStatus": {"code": 400}}),
         ),
         (
-            "of a confidential resource there is who and what",
+            "a confidential resource logs only metadata",
             "POST",
             "/api/v1/namespaces/a/configmaps",
             vec![ALICE],
@@ -213,7 +213,7 @@ async fn a_request_has_a_line() {
             }),
         ),
         (
-            "a path is a request too",
+            "a non-resource request is logged",
             "GET",
             "/metrics",
             vec![ALICE],
@@ -221,7 +221,7 @@ async fn a_request_has_a_line() {
             json!({"verb": "get", "requestURI": "/metrics", "objectRef": null}),
         ),
         (
-            "a large body is left out, and that is said",
+            "a large body is omitted and marked as truncated",
             "POST",
             WIDGETS,
             vec![ALICE],
@@ -237,7 +237,7 @@ async fn a_request_has_a_line() {
         };
         assert!(
             has(event, &expected),
-            "{name}: {event:#} has not {expected:#}"
+            "{name}: {event:#} lacks {expected:#}"
         );
         assert_eq!(
             answer.headers()["audit-id"],
@@ -246,7 +246,7 @@ async fn a_request_has_a_line() {
         let time = |field: &str| event[field].as_str().unwrap().parse::<jiff::Timestamp>();
         assert!(time("requestReceivedTimestamp").unwrap() <= time("stageTimestamp").unwrap());
     }
-    // The name of what was created is there although the path has none.
+    // The event has the generated name, although the request path has none.
     send(&server, "POST", WIDGETS, &[ALICE], widget).await;
     let event = &lines.take()[0];
     assert_eq!(
@@ -304,7 +304,7 @@ async fn a_watch_has_a_line_when_it_starts_and_one_when_it_ends() {
         ended[0][field] = started[0][field].clone();
     }
     assert_eq!(ended, started);
-    // One that is refused never starts.
+    // A rejected watch has no ResponseStarted event.
     let path = format!("{path}&labelSelector=(");
     send(&server, "GET", &path, &[ALICE], "").await;
     assert!(has(
@@ -328,7 +328,7 @@ async fn ids_of_clients_are_bounded() {
     }
 }
 
-/// Whatever is done with confidential content, well or badly, it is in no line, no metric and no error.
+/// The content of a confidential resource appears in no audit event, metric or error, whether the request succeeds or fails.
 #[tokio::test]
 async fn what_is_confidential_is_nowhere() {
     let (server, lines) = with_namespace(Level::RequestResponse).await;

@@ -1,4 +1,4 @@
-//! Definitions from their first POST to their end, over a store that outlives the server.
+//! Tests of the CRD lifecycle and of CRD validation, including a server restart over the same store.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-/// Nothing here takes longer than this.
+/// The timeout of every wait in these tests.
 const DEADLINE: Duration = Duration::from_secs(20);
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const GADGETS: &str = "/apis/example.org/v1/namespaces/a/gadgets";
@@ -52,7 +52,7 @@ async fn ask(server: &Arc<Server>, method: &str, path: &str, body: Value) -> (St
     (status, serde_json::from_slice(&bytes).unwrap_or_default())
 }
 
-/// Asks until the answer has this code.
+/// Repeats a request until the response has the given status code.
 async fn until(server: &Arc<Server>, method: &str, path: &str, code: StatusCode) -> Value {
     let found = async {
         loop {
@@ -63,7 +63,7 @@ async fn until(server: &Arc<Server>, method: &str, path: &str, code: StatusCode)
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(DEADLINE, found).await.expect("the answer in time")
+    timeout(DEADLINE, found).await.expect("the status in time")
 }
 
 fn gadgets(maximum: i64) -> Value {
@@ -107,7 +107,7 @@ async fn a_definition_makes_a_kind_that_lasts_until_it_is_deleted() {
     );
     until(&first, "GET", GADGETS, StatusCode::OK).await;
 
-    // Its objects are completed, pruned and judged.
+    // Custom resources are defaulted, pruned and validated.
     let (status, made) = ask(&first, "POST", GADGETS, gadget("g", &json!({"odd": 1}))).await;
     assert_eq!(
         (status, &made["spec"]),
@@ -119,7 +119,7 @@ async fn a_definition_makes_a_kind_that_lasts_until_it_is_deleted() {
         assert_eq!(failure["details"]["causes"][0]["field"], field);
     }
 
-    // A change of the definition ends watches, so that they begin again with the new schema.
+    // Updating the CRD ends its watches, so that clients restart them with the new schema.
     let watch = first
         .answer(request(
             "GET",
@@ -142,7 +142,7 @@ async fn a_definition_makes_a_kind_that_lasts_until_it_is_deleted() {
         (&json!("ADDED"), &json!("g"))
     );
 
-    // Another server over the same store has the kind from the start.
+    // A second server over the same store serves the kind from the start.
     stop.cancel();
     running.await.unwrap();
     let second = server(&store);
@@ -155,7 +155,7 @@ async fn a_definition_makes_a_kind_that_lasts_until_it_is_deleted() {
     let (status, _) = ask(&second, "POST", GADGETS, gadget("h", &json!({"n": 15}))).await;
     assert_eq!(status, StatusCode::CREATED);
 
-    // It goes with its objects.
+    // Deleting the CRD deletes its custom resources.
     let stop = CancellationToken::new();
     let running = tokio::spawn(definitions.run(stop.clone()));
     let (status, answer) = ask(&second, "DELETE", &path, Value::Null).await;
@@ -177,7 +177,7 @@ async fn what_is_wrong_with_a_definition_is_named() {
     let server = server(&Store::in_memory(StoreOptions::new(attributes)));
     let with = |pointer: &str, value: Value| {
         let mut definition = gadgets(10);
-        *definition.pointer_mut(pointer).expect("a place") = value;
+        *definition.pointer_mut(pointer).expect("a field") = value;
         definition
     };
     let properties = "/spec/versions/0/schema/openAPIV3Schema/properties";
@@ -230,7 +230,7 @@ async fn what_is_wrong_with_a_definition_is_named() {
             format!("{below}.properties[a].items"),
         ),
         (
-            // The reference server looks for that at the root alone.
+            // kube-apiserver runs this check only for the schema's root.
             with(
                 "/spec/versions/0/schema/openAPIV3Schema",
                 json!({
@@ -258,7 +258,7 @@ async fn what_is_wrong_with_a_definition_is_named() {
     }
 }
 
-/// A server with gadgets whose spec has this schema.
+/// Returns a server with a Gadget CRD whose spec has the given schema.
 async fn with_spec(schema: Value) -> Arc<Server> {
     let attributes = attributes_of(Arc::new(Registry::new(crate::small::kinds())));
     let server = server(&Store::in_memory(StoreOptions::new(attributes)));
@@ -373,7 +373,7 @@ fn openapi_documents_are_not_made_on_a_worker() {
     runtime.block_on(async {
         let server = server(&Store::in_memory(StoreOptions::without_attributes()));
         for path in ["/openapi/v2", "/openapi/v3", "/openapi/v3/api/v1"] {
-            // While the only other thread is taken, an answer could come from this one alone.
+            // The only blocking thread is busy, so a response now could only have been built on the async worker.
             let (free, freed) = tokio::sync::oneshot::channel::<()>();
             let taken = tokio::task::spawn_blocking(move || freed.blocking_recv());
             let mut answer = Box::pin(ask(&server, "GET", path, Value::Null));

@@ -1,4 +1,4 @@
-//! Applies and merge patches that leave parts of the stored object unread come to what the whole way does, which a dry run takes.
+//! The fast path for applies and merge patches must give the same result as the full path, which a dry run always takes.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ async fn patch(server: &Arc<Server>, path: &str, type_: &str, body: &Value) -> (
     (head.status, serde_json::from_slice(&body).unwrap())
 }
 
-/// Without what differs between two requests anyway.
+/// Removes the resourceVersion and the managedFields times, which differ between any two requests.
 fn timeless(mut object: Value) -> Value {
     object["metadata"]["resourceVersion"].take();
     if let Some(owners) = object["metadata"]["managedFields"].as_array_mut() {
@@ -43,7 +43,7 @@ fn widget(fields: &Value) -> Value {
     object
 }
 
-/// The path, the media type and the body.
+/// Generates the path, content type and body of a patch request.
 fn write() -> impl Strategy<Value = (String, &'static str, Value)> {
     let forged =
         json!({"manager": "x", "operation": "Update", "fieldsType": "FieldsV1", "fieldsV1": "{\""});
@@ -110,7 +110,7 @@ async fn run(writes: Vec<(String, &str, Value)>) {
             (wanted, timeless(whole.clone()))
         );
         if whole == last {
-            assert_eq!(short, last, "what changes nothing is not written");
+            assert_eq!(short, last, "a no-op must not be stored");
         }
         if code.is_success() {
             last = short;

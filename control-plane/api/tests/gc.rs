@@ -1,4 +1,4 @@
-//! Garbage collection, rule by rule: who goes, who stays, and with which owners.
+//! Tests of garbage collection: which objects are deleted, and which owner references the others keep.
 
 use std::{
     collections::BTreeMap,
@@ -23,13 +23,13 @@ use http_body_util::{BodyExt as _, Full};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
-/// Nothing here takes longer than this.
+/// The timeout of every wait in these tests.
 const DEADLINE: Duration = Duration::from_secs(20);
 
 struct World {
     server: Arc<Server>,
     stop: CancellationToken,
-    /// By name.
+    /// The UIDs of the created objects, by name.
     uids: BTreeMap<&'static str, String>,
 }
 
@@ -39,19 +39,19 @@ impl Drop for World {
     }
 }
 
-/// An owner: its name, or the name and whether it waits for its dependent.
+/// An owner reference: the owner's name and `blockOwnerDeletion`.
 type Owner = (&'static str, bool);
 
 fn path(name: &str) -> String {
     match name.split_once('/') {
-        // Of the whole cluster.
+        // Names that start with `all-` are cluster-scoped.
         None if name.starts_with("all-") => format!("/apis/test.example.io/v1/clusters/{name}"),
         None => format!("/api/v1/namespaces/a/configmaps/{name}"),
         Some((namespace, name)) => format!("/api/v1/namespaces/{namespace}/configmaps/{name}"),
     }
 }
 
-/// Fails a test in which clusters are decoded more often than any of them needs.
+/// A conversion that fails the test if Clusters are decoded more often than any test needs.
 #[derive(Default)]
 struct Reads(AtomicUsize);
 
@@ -76,11 +76,11 @@ impl Conversion for Reads {
     }
 }
 
-/// Controllers that stand still between their turns.
+/// The lifecycle controllers, which run only while the test polls them.
 struct Controllers(BoxFuture<'static, ()>);
 
 impl Controllers {
-    /// Lets them do all there is to do: over a store in memory they yield, but wait for nothing.
+    /// Polls the controllers until they are idle. Over an in-memory store they yield, but never wait.
     async fn turn(&mut self) {
         for _ in 0..100 {
             assert!(self.0.as_mut().now_or_never().is_none());
@@ -201,16 +201,16 @@ impl World {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         });
-        assert!(waited.await.is_ok(), "{name} stays");
+        assert!(waited.await.is_ok(), "{name} was not deleted");
     }
 
-    /// Until the collector has looked at everything that was there before.
+    /// Waits until the garbage collector has processed all earlier objects, by waiting for it to delete a sentinel.
     async fn settled(&mut self, last: &'static str) {
         self.make(last, &[("nobody", false)]).await;
         self.goes(last).await;
     }
 
-    /// The owners that an object has; `None`: it is not there.
+    /// Returns the names of an object's owners, or `None` if the object does not exist.
     async fn owners(&self, name: &str) -> Option<Vec<String>> {
         let (code, object) = self.send("GET", &path(name), &Value::Null).await;
         let references = object["metadata"]["ownerReferences"]
@@ -239,7 +239,7 @@ async fn an_object_whose_owners_are_all_gone_goes() {
     ] {
         world.make(name, &owners).await;
     }
-    // Whose owner never was, and whose owner would be in another namespace.
+    // The first owner never existed, and the second is in another namespace.
     world.goes("of-nobody").await;
     world.goes("b/elsewhere").await;
     world.delete("owner", "Background").await;
@@ -247,13 +247,13 @@ async fn an_object_whose_owners_are_all_gone_goes() {
         world.goes(name).await;
     }
     world.settled("fence").await;
-    // One owner lives, so that only the reference goes.
+    // Another owner still exists, so only the dangling reference is removed.
     assert_eq!(world.owners("of-two").await, Some(vec!["all-owner".into()]));
     assert_eq!(
         world.owners("of-cluster").await,
         Some(vec!["all-owner".into()])
     );
-    // Of what is not served nothing can be said, nor of an owner in a namespace when one is in none.
+    // An owner cannot be resolved if its kind is not served, or if it is namespaced and its dependent is cluster-scoped.
     assert_eq!(
         world.owners("of-unserved").await,
         Some(vec!["unserved".into()])
@@ -314,7 +314,7 @@ async fn in_the_foreground_an_owner_waits_for_those_that_block_it() {
         json!(["foregroundDeletion"])
     );
     world.settled("fence").await;
-    // One that has another owner loses the one that goes, and holds it up no longer.
+    // A dependent with another owner loses its reference to the deleted owner, and stops blocking it.
     assert_eq!(world.owners("shared").await, Some(vec!["other".into()]));
     let (_, blocks) = world.send("GET", &path("blocks"), &Value::Null).await;
     assert!(
@@ -325,7 +325,7 @@ async fn in_the_foreground_an_owner_waits_for_those_that_block_it() {
     let free = json!({"metadata": {"finalizers": null}});
     world.send("PATCH", &path("blocks"), &free).await;
     world.goes("blocks").await;
-    // One that does not block is not waited for.
+    // The owner does not wait for a dependent without `blockOwnerDeletion`.
     world.goes("owner").await;
     assert!(world.owners("loose").await.is_some());
     world.send("PATCH", &path("loose"), &free).await;
@@ -344,7 +344,7 @@ async fn what_its_dependents_own_goes_in_the_foreground_too() {
     }
 }
 
-/// Regression: two that own each other waited for each other for ever.
+/// Two objects that own each other must not wait for each other forever.
 #[tokio::test]
 async fn owners_in_a_circle_do_not_wait_for_each_other() {
     let mut world = World::new().await;
@@ -468,7 +468,7 @@ async fn an_end_that_a_slow_watch_lost_leaves_no_dependent_behind() {
     let key = Key::new(kind.resource(), None, "all-owner");
     let owner = world.send("GET", &path("all-owner"), &Value::Null).await.1;
     let body = evenkeel_api::encode(&owner, kind);
-    // More than may wait for a watcher.
+    // Overflow the watcher's event buffer.
     for _ in 0..10_000 {
         store.renew(&key, body.clone()).unwrap();
     }
@@ -499,7 +499,7 @@ async fn renewals_do_not_overrun_the_watch_during_a_long_pass() {
     let body = evenkeel_api::encode(&owner, kind);
     controllers.turn().await;
     let watchers = store.statistics().watchers;
-    // What is lost makes for a pass over all.
+    // The lost events force a full resync.
     for _ in 0..10_000 {
         store.renew(&key, body.clone()).unwrap();
     }

@@ -1,4 +1,4 @@
-//! The integration tests of this crate, in one binary: linking is most of what a test binary costs.
+//! The integration tests of this crate. They are one binary, because linking dominates the build time of a test binary.
 
 mod audit;
 mod crds;

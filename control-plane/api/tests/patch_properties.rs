@@ -1,4 +1,4 @@
-//! What holds for every server-side apply, whatever is applied.
+//! Property tests of server-side apply, field ownership and the other patch types.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,7 @@ fn manager(name: &str, second: i64) -> Manager {
     }
 }
 
-/// A configuration that fits the schema.
+/// Generates an apply configuration that is valid for the schema.
 fn config() -> impl Strategy<Value = Value> {
     let names = || prop::sample::subsequence(vec!["p", "q", "r", "s"], 0..4).prop_shuffle();
     (
@@ -87,12 +87,12 @@ fn run(live: Option<&Value>, config: &Value, name: &str, second: i64) -> Value {
         &|_| (),
         &|_| None,
     )
-    .expect("a forced apply of a fitting configuration");
+    .expect("a forced apply of a valid configuration");
     out["metadata"]["uid"] = "u".into();
     out
 }
 
-/// The fields of each entry.
+/// Returns the field set of each managedFields entry.
 fn owned(object: &Value) -> BTreeMap<String, FieldSet> {
     let entries = object["metadata"]["managedFields"].as_array();
     entries
@@ -108,7 +108,7 @@ fn owned(object: &Value) -> BTreeMap<String, FieldSet> {
         .collect()
 }
 
-/// Whether every leaf of the configuration is in the object.
+/// Returns whether every leaf of the configuration is in the object.
 fn has_all(config: &Value, object: &Value) -> bool {
     match (config, object) {
         (Value::Object(config), Value::Object(object)) => config
@@ -148,7 +148,7 @@ fn any_json() -> impl Strategy<Value = Value> {
     })
 }
 
-/// A patch whose lists have no fields of null in their elements.
+/// Removes the null fields from the list elements of a patch.
 fn without_null(value: Value, in_list: bool) -> Value {
     match value {
         Value::Array(items) => items
@@ -165,7 +165,7 @@ fn without_null(value: Value, in_list: bool) -> Value {
 }
 
 proptest! {
-    /// Applying the same again changes nothing, not even a time.
+    /// Repeating an apply changes nothing, not even a timestamp.
     #[test]
     fn apply_is_idempotent(first in config(), second in config()) {
         let live = run(None, &first, "one", 0);
@@ -182,7 +182,7 @@ proptest! {
         prop_assert!(has_all(&second, &live), "{} in {}", second, live);
     }
 
-    /// A manager that applies nothing any more owns nothing.
+    /// A manager that applies an empty configuration owns no fields.
     #[test]
     fn what_is_left_out_is_released(own in config(), other in config()) {
         let live = run(None, &other, "other", 0);
@@ -193,7 +193,7 @@ proptest! {
         prop_assert!(!owners.contains_key("\"own\" \"Apply\""));
     }
 
-    /// Without force, nobody loses a field that did not change, and a conflict changes nothing.
+    /// An apply without force never takes a field from another manager.
     #[test]
     fn no_ownership_is_lost_without_force(first in config(), second in config()) {
         let live = run(None, &first, "one", 0);
@@ -205,7 +205,7 @@ proptest! {
         }
     }
 
-    /// What is written as fieldsV1 is read as the same set.
+    /// A field set survives a round trip through fieldsV1.
     #[test]
     fn fields_survive_their_encoding(config in config()) {
         for set in owned(&run(None, &config, "one", 0)).values() {
@@ -213,7 +213,7 @@ proptest! {
         }
     }
 
-    /// An update that changes nothing leaves all owners as they are.
+    /// A no-op update does not change managedFields.
     #[test]
     fn an_empty_update_keeps_owners(config in config()) {
         let live = run(None, &config, "one", 0);
@@ -222,7 +222,7 @@ proptest! {
         prop_assert_eq!(live, new);
     }
 
-    /// The merge that copies only what stays is that of RFC 7386, but for null in the elements of lists.
+    /// The merge patch implementation matches RFC 7386, except for nulls in list elements.
     #[test]
     fn a_merge_is_that_of_the_standard(live in any_json(), patch in any_json()) {
         let mut expected = live.clone();
@@ -230,7 +230,7 @@ proptest! {
         prop_assert_eq!(merge::apply(&live, patch), expected);
     }
 
-    /// Whatever arrives is applied or refused.
+    /// Arbitrary input is applied or rejected without a panic.
     #[test]
     fn nothing_panics(live in any_json(), patch in any_json(), text in "\\PC{0,40}") {
         let ty = schema();

@@ -1,8 +1,8 @@
-//! The recorded scenarios of server-side apply and of the other patches, replayed on the pure functions.
+//! Replays the recorded kube-apiserver scenarios for server-side apply and other patches against the pure patch functions.
 //!
-//! There is no server here: paths, options, validation and storage are left out, and a step that is about those is skipped.
-//! Defaults of the built-in kinds are taken from the recorded answer, after checking that it has everything that the patch's
-//! result has; custom resources are defaulted by their schema, and the whole object must be equal.
+//! No server runs, so steps that test paths, options, validation or storage are skipped. For built-in kinds, defaults are taken
+//! from the recorded response, after checking that it contains the whole result of the patch. Custom resources are defaulted
+//! from their schema, and must equal the recorded object.
 
 use std::{collections::BTreeMap, io::Read, path::PathBuf};
 
@@ -34,7 +34,7 @@ fn lines(name: &str) -> Vec<Value> {
         .collect()
 }
 
-/// A kind of the scenarios.
+/// A kind that the scenarios use.
 #[derive(Clone)]
 struct Kind {
     ty: TypeRef,
@@ -101,7 +101,7 @@ impl World {
     }
 }
 
-/// Structural defaulting, as a server of custom resources does it.
+/// Applies structural pruning and defaulting, as kube-apiserver does for custom resources.
 fn fill(schema: &Value, value: &mut Value) {
     match value {
         Value::Object(fields) => {
@@ -127,7 +127,7 @@ fn fill(schema: &Value, value: &mut Value) {
                         fields.insert(name.clone(), default.clone());
                     }
                 } else if fields.get(name).is_some_and(Value::is_null) && !nullable {
-                    // Null where nothing allows it: pruned with the defaults.
+                    // Defaulting prunes a null in a field that is not nullable.
                     fields.remove(name);
                 }
                 if let Some(value) = fields.get_mut(name) {
@@ -165,7 +165,7 @@ fn without_managed(object: &Value) -> Value {
     object
 }
 
-/// A Status whose causes are in a fixed order: that of the reference server is random between managers.
+/// Sorts the causes of a Status, because kube-apiserver lists the managers in random order.
 fn sorted(mut status: Value) -> Value {
     if let Some(causes) = status["details"]
         .get_mut("causes")
@@ -176,7 +176,7 @@ fn sorted(mut status: Value) -> Value {
     status
 }
 
-/// A line per entry: its identity, whether it has a time, and its fields.
+/// Returns one line per managedFields entry: its identity, whether it has a time, and its fields.
 fn owners(object: &Value) -> Vec<String> {
     let mut lines = object["metadata"]["managedFields"]
         .as_array()
@@ -198,7 +198,7 @@ fn owners(object: &Value) -> Vec<String> {
     lines
 }
 
-/// The entries that only one side has.
+/// Describes the managedFields entries that only one of the two objects has.
 fn owners_differ(have: &Value, want: &Value) -> Option<String> {
     let (have, want) = (owners(have), owners(want));
     let only = |a: &[String], b: &[String]| {
@@ -217,7 +217,7 @@ fn owners_differ(have: &Value, want: &Value) -> Option<String> {
     })
 }
 
-/// The first path at which `part` has something that `whole` has not.
+/// Returns the first path at which `part` has a value that `whole` lacks.
 fn missing(part: &Value, whole: &Value, path: &str) -> Option<String> {
     match (part, whole) {
         (Value::Object(part), Value::Object(whole)) => part.iter().find_map(|(name, value)| {
@@ -242,13 +242,13 @@ fn missing(part: &Value, whole: &Value, path: &str) -> Option<String> {
         (Value::Number(a), Value::Number(b)) if a.as_f64() == b.as_f64() => None,
         (Value::Null, _) => None,
         _ if part == whole => None,
-        // Quantities and int-or-string are decoded to another spelling.
+        // Decoding turns numeric quantities and int-or-string values into strings.
         (Value::Number(a), Value::String(b)) if a.to_string() == *b => None,
         _ => Some(format!("{path}: {part} is not {whole}")),
     }
 }
 
-/// Addresses of Services are allocated after ownership is tracked.
+/// Removes a Service's IP fields, which kube-apiserver allocates after it tracks ownership.
 fn without_allocated(new: &mut Value) {
     if new["kind"] == "Service"
         && let Some(spec) = new["spec"].as_object_mut()
@@ -259,7 +259,7 @@ fn without_allocated(new: &mut Value) {
     }
 }
 
-/// The path without its subresource, what it names, and the subresource.
+/// A parsed request path. `object` identifies the object, without the subresource.
 struct Target {
     object: String,
     version: String,
@@ -372,7 +372,7 @@ fn replay(world: &World, scenario: &Value, failures: &mut Vec<String>) -> usize 
             .as_deref()
             .is_some_and(|name| name != "status")
         {
-            // The scale of a parent, in its own kind. What it does to the parent is the replicas.
+            // A write to the scale subresource has its own kind, and changes only the parent's replicas.
             let replicas = &body["spec"]["replicas"];
             if let (Some(live), Some("scale"), 200, true) = (
                 &live,
@@ -596,7 +596,7 @@ fn replay(world: &World, scenario: &Value, failures: &mut Vec<String>) -> usize 
                     failures.push(format!("{place}: status\n  have {have}\n  want {about}"));
                 }
             }
-            // About what is not here: validation, paths, options.
+            // The step tests validation, paths or options, which are out of scope here.
             Ok(_) | Err(_) => {}
         }
     }

@@ -1,4 +1,4 @@
-//! The server over real sockets, with a small table of kinds.
+//! Tests of the API server over real sockets, with a small set of kinds.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,7 +12,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Nothing here takes longer than this.
+/// The timeout of every wait in these tests.
 const DEADLINE: Duration = Duration::from_secs(20);
 
 struct Running {
@@ -46,14 +46,14 @@ impl Running {
         running
     }
 
-    /// Sends one request over a connection of its own, and reads the whole answer.
+    /// Sends one request over a new connection, and reads the whole response.
     async fn raw(&self, request: &str) -> (u16, String, Vec<u8>) {
         let mut stream = TcpStream::connect(self.address).await.unwrap();
         stream.write_all(request.as_bytes()).await.unwrap();
         let mut answer = Vec::new();
         timeout(DEADLINE, stream.read_to_end(&mut answer))
             .await
-            .expect("an answer in time")
+            .expect("a response in time")
             .unwrap();
         let end = answer
             .windows(4)
@@ -434,7 +434,7 @@ async fn a_namespace_takes_its_content_with_it() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     });
-    waited.await.expect("what remains is told");
+    waited.await.expect("a condition lists the finalizers");
     let (code, _, status) = server
         .send(
             "POST",
@@ -458,7 +458,7 @@ async fn a_namespace_takes_its_content_with_it() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     });
-    waited.await.expect("the namespace goes");
+    waited.await.expect("the namespace is deleted");
     assert_eq!(
         server.send("GET", &format!("{WIDGETS}/w"), "", "").await.0,
         404

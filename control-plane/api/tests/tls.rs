@@ -1,4 +1,4 @@
-//! The server over TLS: protocols, identities, and certificates that change while it serves.
+//! Tests of the API server over TLS: protocols, client certificates, certificate rotation and connection limits.
 
 use std::{
     sync::{
@@ -97,7 +97,7 @@ impl Authority {
     }
 }
 
-/// Lets one user in.
+/// An authorizer that allows only one user.
 struct Only(&'static str);
 
 impl Authorizer for Only {
@@ -110,7 +110,7 @@ impl Authorizer for Only {
     }
 }
 
-/// Certificates count until they are taken back, which is counted.
+/// A certificate authenticator that revokes all certificates once its generation counter is not zero.
 struct Revocable(CertificateAuthenticator, AtomicU64);
 
 impl Authenticator for Revocable {
@@ -138,7 +138,7 @@ struct Running {
 
 async fn start(authority: &Authority, limits: Limits) -> Running {
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
-    #[expect(clippy::disallowed_methods, reason = "a test is a shell")]
+    #[expect(clippy::disallowed_methods, reason = "tests may read the clock")]
     let clock = Arc::new(jiff::Timestamp::now);
     let identities = Arc::new(Revocable(
         CertificateAuthenticator::new(clock),
@@ -231,7 +231,7 @@ async fn a_certificate_is_who_one_is() {
     server.stop().await;
 }
 
-/// Regression: it counted for up to a minute more on a connection that was there, and for a watch as long as that lasted.
+/// Revoking a certificate must take effect at once on open connections, and must end their watches.
 #[tokio::test]
 async fn an_identity_that_is_taken_back_counts_for_nothing_that_is_open() {
     let authority = Authority::new();
@@ -301,7 +301,7 @@ async fn a_handshake_that_does_not_come_is_not_waited_for() {
     server.stop().await;
 }
 
-/// As one is whose cable was pulled: the connection stands, and nobody answers.
+/// Simulates a pulled cable: the connection stays open, but the client does not answer pings.
 #[tokio::test]
 async fn a_client_that_is_gone_without_a_word_is_let_go() {
     let authority = Authority::new();
@@ -313,7 +313,7 @@ async fn a_client_that_is_gone_without_a_word_is_let_go() {
     let server = start(&authority, limits).await;
     let config = authority.client(Some("alice"), b"h2");
     let mut gone = server.connect(config).await.unwrap();
-    // The preface of HTTP/2 with empty settings, and nothing after it.
+    // Send the HTTP/2 preface with empty settings, and nothing after it.
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
     gone.write_all(preface).await.unwrap();
     gone.flush().await.unwrap();
@@ -322,7 +322,7 @@ async fn a_client_that_is_gone_without_a_word_is_let_go() {
         .await
         .expect("the connection is closed")
         .ok();
-    assert!(!rest.is_empty(), "it was taken for a client");
+    assert!(!rest.is_empty(), "the server accepted the preface");
     server.stop().await;
 }
 
@@ -343,7 +343,7 @@ async fn connections_beyond_the_limit_are_closed() {
         }
     })
     .await
-    .expect("the place is given back");
+    .expect("the connection slot is released");
     server.stop().await;
 }
 
@@ -366,11 +366,11 @@ async fn a_server_that_others_stand_in_for_lets_its_clients_go_and_takes_new_one
     assert_eq!(watch.status(), StatusCode::OK);
     let mut events = watch.into_body();
     let early = timeout(Duration::from_millis(50), events.frame()).await;
-    assert!(early.is_err(), "the watch goes on");
+    assert!(early.is_err(), "the watch stays open");
 
     server.server.dismiss();
     let rest = timeout(DEADLINE, events.collect()).await;
-    let rest = rest.expect("the watch ends").expect("in order");
+    let rest = rest.expect("the watch ends").expect("cleanly");
     assert!(rest.to_bytes().is_empty());
     let ended = timeout(DEADLINE, connection).await;
     ended.expect("the connection ends").unwrap().unwrap();
@@ -391,7 +391,7 @@ async fn one_identity_that_asks_too_much_is_told_when_to_come_back_and_others_ar
         let config = authority.client(Some("bob"), b"h2");
         codes.push(server.get(config, "/api/v1/configmaps").await.0.as_u16());
     }
-    assert_eq!(codes[..4], [403; 4], "four seconds' worth at once");
+    assert_eq!(codes[..4], [403; 4], "the burst is four seconds");
     assert!(codes.contains(&429), "{codes:?}");
     let alice = authority.client(Some("alice"), b"h2");
     let (code, _) = server.get(alice, "/api/v1/configmaps").await;

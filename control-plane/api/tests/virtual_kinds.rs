@@ -1,4 +1,4 @@
-//! Kinds whose objects are made of others when they are read.
+//! Tests of virtual kinds, whose objects are computed from stored objects when they are read.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,10 +14,10 @@ use http_body_util::{BodyExt as _, Full};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-/// One note for each entry of a ConfigMap's data: `map.key`.
+/// A virtual kind with one Note, named `map.key`, for each entry of a ConfigMap's data.
 #[derive(Default)]
 struct Notes {
-    /// Stands in all of them, if it is given.
+    /// An optional input from outside the store, which appears in every Note.
     mood: Option<Arc<Mood>>,
 }
 
@@ -157,12 +157,12 @@ async fn what_is_made_is_read_and_listed_and_written_by_nobody() {
     let all = resources["resources"].as_array().expect("resources");
     let notes = all.iter().find(|resource| resource["name"] == "notes");
     assert_eq!(
-        notes.expect("it is there")["verbs"],
+        notes.expect("notes in discovery")["verbs"],
         json!(["get", "list", "watch"])
     );
 }
 
-/// A watch, read event by event.
+/// A watch response that is read one event at a time.
 struct Events {
     body: Body,
     rest: Vec<u8>,
@@ -192,7 +192,7 @@ impl Events {
         }
     }
 
-    /// The next events in short: type and name.
+    /// Returns the type and object name of the next `count` events.
     async fn told(&mut self, count: usize) -> Vec<String> {
         let mut told = Vec::new();
         for _ in 0..count {
@@ -219,7 +219,7 @@ async fn a_watch_is_told_what_changes_of_what_is_made() {
     assert_eq!(watch.told(2).await, ["MODIFIED m.y", "ADDED m.z"]);
     put(json!({"x": "1", "z": "4"})).await;
     assert_eq!(watch.told(1).await, ["DELETED m.y"]);
-    // Who was away meanwhile hears of the difference.
+    // A watch from an earlier resourceVersion receives the net changes since then.
     let mut late = Events::open(&server, &format!("resourceVersion={begin}")).await;
     assert_eq!(late.told(2).await, ["ADDED m.z", "DELETED m.y"]);
     write(&server, "DELETE", &format!("{MAPS}/m"), json!({})).await;
@@ -227,7 +227,7 @@ async fn a_watch_is_told_what_changes_of_what_is_made() {
     assert_eq!(late.told(2).await, ["DELETED m.x", "DELETED m.z"]);
 }
 
-/// What had more to it than its source could not be watched, or its watchers were not told of all that changed.
+/// A virtual kind with inputs besides its source can be watched, and watchers see changes to those inputs.
 #[tokio::test]
 async fn a_watch_is_told_when_something_else_than_the_source_changes() {
     let mood = Arc::<Mood>::default();
@@ -250,10 +250,10 @@ async fn a_watch_is_told_when_something_else_than_the_source_changes() {
         (&event["type"], &event["object"]["mood"]),
         (&json!("MODIFIED"), &json!("merry"))
     );
-    // Informers take an object of the same version for the same object.
+    // Informers ignore an update that has the same resourceVersion.
     assert!(version(&event["object"]) > version(&list), "{event}");
     assert_eq!(watch.told(1).await, ["MODIFIED m.y"]);
-    // Nothing is told twice, and nobody who was away misses it.
+    // An unchanged object is not sent again, and a watch that starts later does not miss the change.
     mood.turn("merry");
     let mut late = Events::open(&server, &from).await;
     assert_eq!(late.told(2).await, ["MODIFIED m.x", "MODIFIED m.y"]);

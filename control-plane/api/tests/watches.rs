@@ -1,4 +1,4 @@
-//! Watches whose clients are slow, or come from elsewhere.
+//! Tests of watches that lag, or that have an extreme timeout or resourceVersion.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ async fn send(server: &Arc<Server>, method: &str, path: &str, body: &Value) -> R
     answer
 }
 
-/// Regression: it ended without a word, so that its client went on from where it was and missed what was lost.
+/// A watch that lost events must end with 410 Gone. Otherwise its client would resume without a relist and miss them.
 #[tokio::test]
 async fn a_watch_that_lags_is_told_that_it_has_to_begin_anew() {
     let registry = Arc::new(Registry::new(crate::small::kinds()));
@@ -44,15 +44,15 @@ async fn a_watch_that_lags_is_told_that_it_has_to_begin_anew() {
         .into_iter()
         .collect::<Result<_, _>>()
         .expect("lines of JSON");
-    let last = events.last().expect("a last word");
+    let last = events.last().expect("a final event");
     assert_eq!(last["type"], "ERROR");
     assert_eq!(last["object"]["kind"], "Status");
     assert_eq!(last["object"]["code"], 410);
     assert_eq!(last["object"]["reason"], "Expired");
-    assert_eq!(events.len(), 1, "nothing is told behind a gap: {events:?}");
+    assert_eq!(events.len(), 1, "no event may follow a gap: {events:?}");
 }
 
-/// Regression: the handler panicked, for such a moment cannot be told.
+/// A `timeoutSeconds` that overflows the clock must not panic the handler.
 #[tokio::test]
 async fn a_watch_may_be_asked_to_last_longer_than_time() {
     let registry = Arc::new(Registry::new(crate::small::kinds()));
@@ -71,7 +71,7 @@ async fn a_watch_may_be_asked_to_last_longer_than_time() {
     }
 }
 
-/// Regression: a client that knew a store from before it was restored heard nothing for as long as its watch lasted.
+/// After a restore, a client can hold a resourceVersion from the future. It must get 410 Gone instead of a silent watch.
 #[tokio::test(start_paused = true)]
 async fn a_watch_from_a_revision_that_never_was_has_to_begin_anew() {
     let registry = Arc::new(Registry::new(crate::small::kinds()));

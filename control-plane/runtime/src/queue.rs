@@ -319,7 +319,7 @@ mod tests {
         assert_eq!(*turns.lock(), [17, 5, 12, 1]);
     }
 
-    /// 5978, 5087 of the reference: after a restart a new workload waited for twenty minutes, behind everything that was there.
+    /// After a restart, a new workload must not wait behind all existing ones (Karmada issues 5978 and 5087).
     #[tokio::test(start_paused = true)]
     async fn what_was_just_changed_does_not_wait_for_everything() {
         let queue = WorkQueue::<u32>::default();
@@ -331,7 +331,7 @@ mod tests {
             let mut turns = seen.lock();
             turns.push(key);
             match turns.len() {
-                // One that is new, and one that waits already.
+                // Add a new key, and a key that already waits in the background.
                 3 => more.add_all([5000, 999]),
                 6 => ended.cancel(),
                 _ => {}
@@ -344,7 +344,7 @@ mod tests {
         assert_eq!(next, [999, 5000]);
     }
 
-    /// Regression: every mark in between left one more timer behind, and each of them went on for ever.
+    /// Adding a key must replace its requeue timer. Otherwise each add would start one more endless series of requeues.
     #[tokio::test(start_paused = true)]
     async fn a_key_that_is_marked_in_between_has_one_timer() {
         let queue = WorkQueue::<u32>::default();
@@ -365,12 +365,12 @@ mod tests {
             ended.cancel();
         };
         tokio::join!(running, script);
-        // The first, one for each mark, and one every ten seconds since.
+        // One reconcile at the start, one for each add, and then one every ten seconds.
         let turns = *count.lock();
         assert!((15..=16).contains(&turns), "{turns}");
     }
 
-    /// Regression: a toleration of `i64::MAX` seconds ended the controller with a panic.
+    /// A toleration of `i64::MAX` seconds must not overflow the timer and panic the controller.
     #[tokio::test(start_paused = true)]
     async fn a_turn_in_a_million_years_comes_tomorrow() {
         let queue = WorkQueue::<u32>::default();

@@ -4,19 +4,19 @@ use serde_json::Value;
 
 use super::parse::RESERVED;
 
-/// Levels below a field of an object. Readers of JSON end at 128, and lists, Works and managedFields add some.
+/// The maximum nesting below a field of an object. JSON parsers stop at 128 levels, and lists, Works and managedFields add some.
 pub const MAX_DEPTH: usize = 110;
-/// The most that a client may make an object weigh: its bytes, and [`VALUE_WEIGHT`] for each value in it.
+/// The maximum weight of an object that a client writes: its bytes, plus [`VALUE_WEIGHT`] for each value in it.
 pub const MAX_WEIGHT: usize = 16 << 20;
-/// Many small values take far more memory than their text.
+/// The weight of each value in bytes, because many small values take far more memory than their text.
 pub const VALUE_WEIGHT: usize = 32;
 
-/// What a value takes.
+/// The measured size and depth of a JSON value.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Extent {
-    /// Levels of objects and lists.
+    /// The nesting depth of objects and lists.
     pub depth: usize,
-    /// About its length as JSON.
+    /// The approximate length as JSON.
     pub bytes: usize,
     values: usize,
     /// Whether an object in the value has the key [`RESERVED`].
@@ -31,7 +31,7 @@ impl Extent {
         extent
     }
 
-    /// See [`MAX_WEIGHT`].
+    /// Returns the weight that [`MAX_WEIGHT`] limits.
     pub fn weight(self) -> usize {
         self.bytes + VALUE_WEIGHT * self.values
     }

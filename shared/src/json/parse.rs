@@ -1,4 +1,4 @@
-//! From JSON text to a value, in one pass that also sees repeated keys and can leave parts as the text that they are.
+//! A single-pass JSON parser for untrusted input. It detects duplicate keys and can leave selected fields unparsed.
 
 use std::fmt;
 
@@ -8,17 +8,17 @@ use serde::{
 };
 use serde_json::{Map, Value, map::Entry, value::RawValue};
 
-/// The names of the fields that lead to a part of an object, with [`EACH`] for the elements of a list.
+/// A field path, with [`EACH`] for the elements of a list.
 pub type Path = &'static [&'static str];
 
-/// In a [`Path`]: every element of a list.
+/// The [`Path`] segment that matches every element of a list.
 pub const EACH: &str = "*";
 
-/// A key that no object may have. serde_json's own reader takes the string behind it for more JSON, with a new limit of
-/// depth each time.
+/// A key that no object may have. serde_json parses the string under this key as more JSON, and resets its depth limit
+/// each time.
 pub const RESERVED: &str = "$serde_json::private::RawValue";
 
-/// A value that a client wrote, in JSON or YAML: it is read without [`RESERVED`].
+/// A JSON or YAML value from a client. Deserializing it fails if an object has the key [`RESERVED`].
 #[derive(Default)]
 pub struct Untrusted(pub Value);
 
@@ -28,12 +28,12 @@ impl<'de> Deserialize<'de> for Untrusted {
     }
 }
 
-/// Reads JSON as [`Untrusted`].
+/// Parses JSON as an [`Untrusted`] value.
 pub fn untrusted(text: impl AsRef<[u8]>) -> serde_json::Result<Value> {
     parse(text.as_ref(), &[]).map(|parsed| parsed.value)
 }
 
-/// What is left of paths after one step.
+/// Returns the remainders of the paths that start with `segment`.
 pub fn below(paths: &[Path], step: &str) -> Vec<Path> {
     let rest = |path: &Path| {
         path.split_first()
@@ -42,31 +42,31 @@ pub fn below(paths: &[Path], step: &str) -> Vec<Path> {
     paths.iter().filter_map(rest).collect()
 }
 
-/// Whether one of the paths ends here.
+/// Returns whether one of the paths is empty, and so selects the current value.
 pub fn ends(paths: &[Path]) -> bool {
     paths.iter().any(|path| path.is_empty())
 }
 
-/// What was read.
+/// The result of parsing.
 pub struct Parsed {
     /// The parsed document.
     pub value: Value,
-    /// Some object had a key more than once.
+    /// Whether an object had a duplicate key.
     pub repeats: bool,
 }
 
-/// Reads a text; of a repeated key the last value counts. What is at a path in `verbatim` becomes a string with its text.
+/// Parses JSON; the last value of a duplicate key wins. A value at a path in `verbatim` becomes a string with its raw JSON.
 pub fn parse(text: &[u8], verbatim: &[Path]) -> serde_json::Result<Parsed> {
     read(text, verbatim, false)
 }
 
-/// Reads a text as a typed object does: what a field has that occurs again is added to what it had.
+/// Parses JSON as Go decodes a typed object: the objects under a duplicate key are merged.
 pub fn merged(text: &[u8]) -> Option<Value> {
     read(text, &[], true).ok().map(|parsed| parsed.value)
 }
 
 fn read(text: &[u8], verbatim: &[Path], merges: bool) -> serde_json::Result<Parsed> {
-    // That it is UTF-8 is seen faster for all of it than string by string.
+    // Validating UTF-8 once for the whole input is faster than for each string.
     let text = std::str::from_utf8(text).map_err(serde_json::Error::custom)?;
     let mut input = serde_json::Deserializer::from_str(text);
     let parsed = read_from(&mut input, verbatim, merges)?;
@@ -90,7 +90,7 @@ fn read_from<'de, D: Deserializer<'de>>(
     Ok(Parsed { value, repeats })
 }
 
-/// Reads a value into its place.
+/// A seed that deserializes into an existing value.
 struct Onto<'a> {
     value: &'a mut Value,
     repeats: &'a mut bool,
@@ -108,7 +108,7 @@ impl Onto<'_> {
         }
     }
 
-    #[expect(clippy::unnecessary_wraps, reason = "it is what every visit ends with")]
+    #[expect(clippy::unnecessary_wraps, reason = "every visit method returns this")]
     fn put<E>(self, value: impl Into<Value>) -> Result<(), E> {
         *self.value = value.into();
         Ok(())
@@ -140,7 +140,7 @@ impl<'de> Visitor<'de> for Onto<'_> {
         };
         while let Some(key) = map.next_key::<String>()? {
             if key == RESERVED {
-                return Err(A::Error::custom(format!("no field may be called {key}")));
+                return Err(A::Error::custom(format!("field name {key} is reserved")));
             }
             let verbatim = below(self.verbatim, &key);
             let entry = fields.entry(key);

@@ -1,34 +1,34 @@
-//! The paths of printer columns and selectable fields: `.spec.size`, `.status.conditions[?(@.type=="Ready")].status`.
+//! JSONPath for printer columns and selectable fields: `.spec.size`, `.status.conditions[?(@.type=="Ready")].status`.
 //!
-//! Only the first value that a path finds is ever shown, so that evaluation stops there.
+//! Only the first match is ever used, so evaluation stops there.
 
 use serde_json::Value;
 
-/// Paths may be this long, in bytes.
+/// The maximum length of a path, in bytes.
 const MAX_LENGTH: usize = 1024;
 
 /// Each `..` multiplies the time of a search by the depth of the object.
 const MAX_DESCENTS: usize = 2;
 
-/// A path that cannot be read.
+/// The error for an invalid JSONPath.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PathError {
-    /// Longer than any path is.
+    /// The path exceeds the length limit.
     #[error("a path may not be longer than {MAX_LENGTH} bytes")]
     TooLong,
-    /// It would take too long to follow.
+    /// The path has too many recursive descents to evaluate quickly.
     #[error("a path may not have \"..\" more than {MAX_DESCENTS} times")]
     TooManyDescents,
-    /// Something that was opened is not closed.
+    /// A bracket or filter is not closed.
     #[error("unterminated {0}")]
     Unterminated(&'static str),
-    /// A character that has no place there.
+    /// A character is not allowed at its position.
     #[error("unrecognized character in action: {0:?}")]
     Unexpected(char),
-    /// No index of a list.
+    /// A list index is not an integer.
     #[error("invalid array index {0}")]
     Index(String),
-    /// A filter that is not understood.
+    /// A filter expression is invalid or unsupported.
     #[error("unrecognized filter {0}")]
     Filter(String),
 }
@@ -40,7 +40,7 @@ enum Step {
     /// `[from:to]`
     Slice(i64, Option<i64>),
     Every,
-    /// `..name`: at any depth.
+    /// `..name`: a field at any depth.
     Anywhere(String),
     Filter(Filter),
 }
@@ -48,7 +48,7 @@ enum Step {
 #[derive(Clone, Debug, PartialEq)]
 struct Filter {
     left: Vec<Step>,
-    /// `None`: that there is something at `left`.
+    /// The comparison, or `None` if the filter only checks that `left` exists.
     test: Option<(Compare, Value)>,
 }
 
@@ -62,14 +62,14 @@ enum Compare {
     GreaterOrEqual,
 }
 
-/// A path that was read.
+/// A parsed JSONPath.
 #[derive(Clone, Debug, PartialEq)]
 pub struct JsonPath {
     steps: Vec<Step>,
 }
 
 impl JsonPath {
-    /// Reads the path of a column.
+    /// Parses a path.
     pub fn parse(text: &str) -> Result<Self, PathError> {
         if text.len() > MAX_LENGTH {
             return Err(PathError::TooLong);
@@ -83,12 +83,12 @@ impl JsonPath {
         })
     }
 
-    /// The first value that it finds.
+    /// Returns the first value that the path matches.
     pub fn first<'a>(&self, object: &'a Value) -> Option<&'a Value> {
         first(&self.steps, object)
     }
 
-    /// The names of the fields on the way, when it is made of fields alone.
+    /// Returns the path's field names, or `None` if it has any other kind of segment.
     pub fn fields(&self) -> Option<Vec<&str>> {
         self.steps
             .iter()
@@ -130,7 +130,7 @@ fn steps(mut text: &str) -> Result<Vec<Step>, PathError> {
     Ok(steps)
 }
 
-/// A field name, in which `\\` takes away the meaning of the next character, and what follows it.
+/// Splits a field name, in which a backslash escapes the next character, from the rest of the text.
 fn name(text: &str) -> (String, &str) {
     let mut name = String::new();
     let mut characters = text.char_indices();
@@ -144,7 +144,7 @@ fn name(text: &str) -> (String, &str) {
     (name, "")
 }
 
-/// Where the bracket ends that the text begins with.
+/// Returns the offset of the bracket that closes the one at the start of the text.
 fn closing(text: &str) -> Option<usize> {
     let mut depth = 0_usize;
     let mut quote = None;
@@ -271,7 +271,7 @@ fn first<'a>(steps: &[Step], value: &'a Value) -> Option<&'a Value> {
     }
 }
 
-/// An index from the front, or from the back when it is negative.
+/// Resolves a list index. A negative index counts from the end.
 fn place(index: i64, value: &Value) -> Option<usize> {
     let length = i64::try_from(value.as_array()?.len()).ok()?;
     let index = if index < 0 { index + length } else { index };

@@ -1,4 +1,4 @@
-//! Bootstrap tokens: `id.secret`, kept in Secrets of `kube-system`, as kubeadm and Karmada have them.
+//! Bootstrap token authentication. As in kubeadm and Karmada, a token is `id.secret` and is stored in a Secret in `kube-system`.
 
 use std::{fmt, str::FromStr, sync::Arc};
 
@@ -10,30 +10,30 @@ use super::{Authenticator, BadCredential, Clock, Credentials, UserInfo, token::S
 
 /// The type of the Secrets that hold bootstrap tokens.
 pub const SECRET_TYPE: &str = "bootstrap.kubernetes.io/token";
-/// Where these Secrets live.
+/// The namespace of bootstrap token Secrets.
 pub const NAMESPACE: &str = "kube-system";
-/// Behind it comes the token's id in the Secret's name.
+/// The prefix of a token Secret's name, which is followed by the token ID.
 pub const SECRET_PREFIX: &str = "bootstrap-token-";
-/// Behind it comes the token's id in the name of the user.
+/// The prefix of a token's user name, which is followed by the token ID.
 pub const USER_PREFIX: &str = "system:bootstrap:";
 /// Every bearer of a bootstrap token is in this group.
 pub const GROUP: &str = "system:bootstrappers";
-/// Holds the annotations of the token's Secret that authenticators hand on, as `extra` of the user.
+/// The prefix of the annotations on a token's Secret that are copied to the user's `extra`.
 pub const EXTRA_PREFIX: &str = "bootstrap.evenkeel.io/";
 
-/// A bootstrap token: six and sixteen lower-case letters or digits.
+/// A bootstrap token of the form `[a-z0-9]{6}.[a-z0-9]{16}`.
 #[derive(Clone)]
 pub struct BootstrapToken {
-    /// The public half, six characters.
+    /// The public token ID, six characters.
     pub id: String,
-    /// The secret half, sixteen characters.
+    /// The token secret, sixteen characters.
     pub secret: SecretText,
 }
 
-/// Not of the form `id.secret`. Does not say what was given: it may be a secret of another kind.
+/// The error for a text that is not of the form `id.secret`. It omits the text, which may be another kind of secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "not a bootstrap token: six and sixteen lower-case letters or digits with a dot between are expected"
+    "not a bootstrap token: expected 6 lower-case letters or digits, a dot, and 16 more of them"
 )]
 pub struct NotAToken;
 
@@ -63,24 +63,24 @@ impl fmt::Debug for BootstrapToken {
     }
 }
 
-/// The Secret of one token, decoded.
+/// The decoded Secret of a bootstrap token.
 #[derive(Clone, Debug)]
 pub struct TokenRecord {
-    /// See [`BootstrapToken::id`].
+    /// The public token ID.
     pub id: String,
-    /// See [`BootstrapToken::secret`].
+    /// The token secret.
     pub secret: SecretText,
-    /// What its maker wrote about it; may be empty.
+    /// The human-readable description, which may be empty.
     pub description: String,
-    /// `None`: it does not expire.
+    /// The expiration time, or `None` if the token never expires.
     pub expiration: Option<Timestamp>,
-    /// Whether it authenticates requests.
+    /// Whether `usage-bootstrap-authentication` is `true`, so that the token can authenticate requests.
     pub authenticates: bool,
-    /// Beyond [`GROUP`].
+    /// The groups from `auth-extra-groups`, in addition to [`GROUP`].
     pub groups: Vec<String>,
-    /// Annotations under [`EXTRA_PREFIX`], without it.
+    /// The annotations that start with [`EXTRA_PREFIX`], with the prefix removed.
     pub extra: Vec<(String, String)>,
-    /// The Secret is being deleted.
+    /// Whether the Secret is being deleted.
     pub deleted: bool,
 }
 
@@ -118,7 +118,7 @@ impl TokenRecord {
                 .map_err(|_| format!("data[{name}] is not base64"))?;
             String::from_utf8(bytes)
                 .map(Some)
-                .map_err(|_| format!("data[{name}] is not text"))
+                .map_err(|_| format!("data[{name}] is not UTF-8"))
         };
         let token_id = field("token-id")?.ok_or("data[token-id] is missing")?;
         let token_secret = field("token-secret")?.ok_or("data[token-secret] is missing")?;
@@ -129,7 +129,7 @@ impl TokenRecord {
             None => None,
             Some(text) => Some(
                 text.parse::<Timestamp>()
-                    .map_err(|_| "data[expiration] is not a time in RFC 3339".to_owned())?,
+                    .map_err(|_| "data[expiration] is not an RFC 3339 time".to_owned())?,
             ),
         };
         let groups = field("auth-extra-groups")?
@@ -138,7 +138,7 @@ impl TokenRecord {
             .map(str::trim)
             .filter(|group| !group.is_empty())
             .map(|group| {
-                // As in the reference server: a token can give no group but a bootstrapper's.
+                // As in kube-apiserver, a token can only add groups under `system:bootstrappers:`.
                 if group.starts_with("system:bootstrappers:") {
                     Ok(group.to_owned())
                 } else {
@@ -168,7 +168,7 @@ impl TokenRecord {
         })
     }
 
-    /// Whether it has expired at `now`.
+    /// Returns whether the token has expired at `now`.
     pub fn is_expired(&self, now: Timestamp) -> bool {
         self.expiration.is_some_and(|expiration| now >= expiration)
     }
@@ -184,7 +184,7 @@ pub struct BootstrapTokenAuthenticator {
 }
 
 impl BootstrapTokenAuthenticator {
-    /// `secrets` finds the Secrets of tokens, `clock` tells when they expire.
+    /// Creates an authenticator that looks up token Secrets with `secrets` and checks expiration against `clock`.
     pub fn new(secrets: SecretLookup, clock: Clock) -> Self {
         Self { secrets, clock }
     }
@@ -207,19 +207,19 @@ impl Authenticator for BootstrapTokenAuthenticator {
         };
         let record = TokenRecord::decode(&json).map_err(|why| bad(&why))?;
         if record.id != token.id {
-            return Err(bad("its Secret holds another token-id"));
+            return Err(bad("its Secret has a different token-id"));
         }
         if !record.secret.matches(token.secret.reveal()) {
             return Err(bad("wrong secret"));
         }
         if record.deleted {
-            return Err(bad("it is being deleted"));
+            return Err(bad("its Secret is being deleted"));
         }
         if record.is_expired((self.clock)()) {
             return Err(bad("it has expired"));
         }
         if !record.authenticates {
-            return Err(bad("it may not be used for authentication"));
+            return Err(bad("usage-bootstrap-authentication is not true"));
         }
         let mut groups = vec![GROUP.to_owned()];
         groups.extend(record.groups);
@@ -339,7 +339,7 @@ mod tests {
                         .remove("usage-bootstrap-authentication");
                 },
                 BEFORE,
-                "it may not be used for authentication",
+                "usage-bootstrap-authentication is not true",
             ),
             (
                 GOOD,
@@ -351,7 +351,7 @@ mod tests {
                 GOOD,
                 |s| s["metadata"]["deletionTimestamp"] = BEFORE.into(),
                 BEFORE,
-                "it is being deleted",
+                "its Secret is being deleted",
             ),
             (
                 GOOD,
@@ -369,7 +369,7 @@ mod tests {
                 GOOD,
                 |s| s["data"]["expiration"] = "c29vbg==".into(),
                 BEFORE,
-                "data[expiration] is not a time in RFC 3339",
+                "data[expiration] is not an RFC 3339 time",
             ),
         ];
         for (bearer, change, now, expected) in cases {
@@ -380,7 +380,7 @@ mod tests {
         let error = ask(Some(other), GOOD, BEFORE).unwrap_err();
         assert_eq!(
             error,
-            "bootstrap token abcdef: its Secret holds another token-id"
+            "bootstrap token abcdef: its Secret has a different token-id"
         );
         let token: BootstrapToken = GOOD.parse().unwrap();
         assert_eq!(format!("{token:?}"), "abcdef.[redacted]");

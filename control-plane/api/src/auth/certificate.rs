@@ -1,4 +1,4 @@
-//! Client certificates.
+//! X.509 client certificate authentication.
 
 use std::fmt::Write as _;
 
@@ -8,53 +8,51 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::{Authenticator, BadCredential, Clock, Credentials, UserInfo};
 
-/// Reads the identity out of a client certificate: common name = user, organizations = groups.
+/// Authenticates client certificates: the common name is the user name, and the organizations are the groups.
 ///
-/// TLS has verified the chain when the connection was made. Connections and resumed sessions outlive certificates, so
-/// validity is looked at again with every request.
+/// The TLS handshake has already verified the chain. Connections and resumed sessions can outlive a certificate, so the
+/// validity period is checked again on each call.
 pub struct CertificateAuthenticator {
     clock: Clock,
 }
 
-/// What a certificate says.
+/// The user and the validity period of a client certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// Who it is: common name and organizations.
+    /// The user, from the subject's common name and organizations.
     pub user: UserInfo,
-    /// From when the certificate counts.
+    /// The start of the validity period.
     pub not_before: Timestamp,
-    /// Until when.
+    /// The end of the validity period.
     pub not_after: Timestamp,
 }
 
 impl CertificateAuthenticator {
-    /// `clock` tells whether certificates have run out.
+    /// Creates an authenticator that checks validity periods against `clock`.
     pub fn new(clock: Clock) -> Self {
         Self { clock }
     }
 
-    /// Parses a certificate in DER; says nothing of who signed it or whether it is valid now.
+    /// Parses a DER certificate without checking its signature or validity period.
     pub fn identity(der: &[u8]) -> Result<Identity, BadCredential> {
-        let (_, certificate) = X509Certificate::from_der(der)
-            .map_err(|error| BadCredential(format!("unreadable client certificate: {error}")))?;
+        let (_, certificate) = X509Certificate::from_der(der).map_err(|error| {
+            BadCredential(format!("failed to parse client certificate: {error}"))
+        })?;
         let mut names = certificate.subject().iter_common_name();
         let name = names
             .next()
             .and_then(|name| name.as_str().ok())
             .filter(|name| !name.is_empty())
-            .ok_or_else(|| BadCredential("client certificate without a common name".into()))?;
+            .ok_or_else(|| BadCredential("client certificate has no common name".into()))?;
         let groups = certificate
             .subject()
             .iter_organization()
             .map(|group| group.as_str().map(str::to_owned))
             .collect::<Result<Vec<_>, _>>()
-            .map_err(|_| {
-                BadCredential("client certificate with an unreadable organization".into())
-            })?;
+            .map_err(|_| BadCredential("client certificate has an invalid organization".into()))?;
         let time = |time: x509_parser::time::ASN1Time| {
-            Timestamp::from_second(time.timestamp()).map_err(|_| {
-                BadCredential("client certificate with a validity out of range".into())
-            })
+            Timestamp::from_second(time.timestamp())
+                .map_err(|_| BadCredential("client certificate validity is out of range".into()))
         };
         let validity = certificate.validity();
         Ok(Identity {
@@ -73,7 +71,7 @@ impl CertificateAuthenticator {
         })
     }
 
-    /// The same, if the certificate is valid now.
+    /// Parses a DER certificate, and fails if the current time is outside its validity period.
     pub fn valid(&self, der: &[u8]) -> Result<Identity, BadCredential> {
         let identity = Self::identity(der)?;
         let Identity {

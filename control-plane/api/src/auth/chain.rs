@@ -1,4 +1,4 @@
-//! Several authenticators and authorizers in a row.
+//! Chains of authenticators and of authorizers, like kube-apiserver's union authenticator and union authorizer.
 
 use std::sync::Arc;
 
@@ -7,9 +7,9 @@ use super::{
     Decision, UNAUTHENTICATED, UserInfo,
 };
 
-/// Asks one authenticator after the other; the first that knows the credentials decides. Nobody's credentials are
-/// anonymous, save a bearer token that nobody knows: that is a bad credential, as the reference server has it. The
-/// groups `system:authenticated` and `system:unauthenticated` are added here.
+/// Tries each authenticator in order; the first that recognizes the credentials decides. If none does, the request is
+/// anonymous, unless it has a bearer token: as in kube-apiserver, an unknown token is an error. This function adds the
+/// groups `system:authenticated` and `system:unauthenticated`.
 pub fn authenticate(
     chain: &[Arc<dyn Authenticator>],
     credentials: &Credentials<'_>,
@@ -23,9 +23,7 @@ pub fn authenticate(
         }
     }
     if credentials.bearer.is_some() {
-        return Err(BadCredential(
-            "no authenticator knows this bearer token".into(),
-        ));
+        return Err(BadCredential("the bearer token is not recognized".into()));
     }
     Ok(UserInfo {
         name: ANONYMOUS.into(),
@@ -34,25 +32,25 @@ pub fn authenticate(
     })
 }
 
-/// Changes when one of the authenticators' editions does.
+/// Returns a number that changes whenever the [`Authenticator::edition`] of an authenticator in the chain changes.
 pub fn edition(chain: &[Arc<dyn Authenticator>]) -> u64 {
     chain.iter().fold(0, |sum, authenticator| {
         sum.wrapping_add(authenticator.edition())
     })
 }
 
-/// What a chain of authorizers came to.
+/// The result of a chain of authorizers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
-    /// Somebody allowed it.
+    /// Whether an authorizer allowed the request.
     pub allowed: bool,
-    /// Nobody allowed it, and somebody denied it outright.
+    /// Whether an authorizer explicitly denied the request before any other allowed it.
     pub denied: bool,
-    /// Why, where the deciding authorizer says so; shown to the client.
+    /// The reason of the deciding authorizer, if it gave one. The client sees it.
     pub reason: String,
 }
 
-/// Asks one authorizer after the other; the first that allows or denies decides.
+/// Tries each authorizer in order; the first that allows or denies the request decides.
 pub fn authorize(
     chain: &[Arc<dyn Authorizer>],
     user: &UserInfo,
@@ -84,7 +82,7 @@ pub fn authorize(
     }
 }
 
-/// The same, and why it is allowed. For access reviews; requests do not pay for the words.
+/// Authorizes like [`authorize`], and adds the reason for an allow. Only access reviews pay for formatting that reason.
 pub fn review(chain: &[Arc<dyn Authorizer>], user: &UserInfo, attributes: &Attributes) -> Verdict {
     let mut verdict = authorize(chain, user, attributes);
     if verdict.allowed

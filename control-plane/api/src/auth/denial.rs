@@ -1,4 +1,4 @@
-//! What a client reads when it may not.
+//! The 403 Forbidden error for a request that failed authorization.
 
 use http::StatusCode;
 use serde_json::json;
@@ -6,7 +6,7 @@ use serde_json::json;
 use super::{Attributes, UserInfo};
 use crate::status::Failure;
 
-/// The 403 of an authorizer, in the reference server's words. `reason` is added when an authorizer gave one.
+/// Returns the 403 error with kube-apiserver's message. A non-empty `reason` from an authorizer is appended.
 pub fn forbidden(user: &UserInfo, attributes: &Attributes, reason: &str) -> Failure {
     let behind = if reason.is_empty() {
         String::new()

@@ -1,9 +1,9 @@
-//! Acting as somebody else: the `Impersonate-*` headers, and who may use them.
+//! User impersonation: parses the `Impersonate-*` headers and authorizes their use.
 //!
-//! Two ways give the right. The constrained one (KEP-5284) wants `impersonate:user-info`, or `impersonate:serviceaccount`,
-//! on each part of the identity and `impersonate-on:<mode>:<verb>` on what is asked for; nodes have modes of their own
-//! that are not offered. The older one wants the verb `impersonate` on each part and allows all that the other may. When
-//! neither does, the refusal is that of the constrained one.
+//! Either of two schemes can grant it. Constrained impersonation (KEP-5284) needs `impersonate:user-info` or
+//! `impersonate:serviceaccount` on each attribute of the identity, and `impersonate-on:<mode>:<verb>` on the request; its node
+//! modes are not supported. Legacy impersonation needs the verb `impersonate` on each attribute, and grants all of the
+//! impersonated user's permissions. If both fail, the client gets the error of the constrained scheme.
 
 use http::{HeaderMap, StatusCode};
 
@@ -17,7 +17,7 @@ const EXTRA: &str = "impersonate-extra-";
 const SERVICE_ACCOUNT: &str = "system:serviceaccount:";
 const AUTHENTICATION: &str = "authentication.k8s.io";
 
-/// Who the headers say the request is to be made as, or nothing when there are none.
+/// Returns the user that the headers ask to impersonate, or `None` if there are no impersonation headers.
 pub fn wanted(headers: &HeaderMap) -> Result<Option<UserInfo>, Failure> {
     let mut user = UserInfo::default();
     let mut found = false;
@@ -28,7 +28,7 @@ pub fn wanted(headers: &HeaderMap) -> Result<Option<UserInfo>, Failure> {
         }
         let value = value
             .to_str()
-            .map_err(|_| Failure::bad_request(format!("the header {name} is no plain text")))?
+            .map_err(|_| Failure::bad_request(format!("header {name} is not printable ASCII")))?
             .to_owned();
         found = true;
         match name {
@@ -40,7 +40,7 @@ pub fn wanted(headers: &HeaderMap) -> Result<Option<UserInfo>, Failure> {
                     .strip_prefix(EXTRA)
                     .and_then(path::decode)
                     .ok_or_else(|| {
-                        Failure::bad_request(format!("the header {name} is not known"))
+                        Failure::bad_request(format!("unknown impersonation header {name}"))
                     })?;
                 user.extra.entry(key).or_default().push(value);
             }
@@ -58,7 +58,7 @@ pub fn wanted(headers: &HeaderMap) -> Result<Option<UserInfo>, Failure> {
     Ok(Some(user))
 }
 
-/// A user as the reference server prints one.
+/// Formats a user without a name in Go syntax, as kube-apiserver's error message does.
 fn shown(user: &UserInfo) -> String {
     let texts = |texts: &[String]| {
         let texts = texts.iter().map(|text| format!("{text:?}"));
@@ -85,12 +85,12 @@ fn shown(user: &UserInfo) -> String {
     )
 }
 
-/// Namespace and name of a service account's user name.
+/// Splits the user name of a service account into namespace and name.
 fn service_account(user: &str) -> Option<(&str, &str)> {
     user.strip_prefix(SERVICE_ACCOUNT)?.split_once(':')
 }
 
-/// The questions whose answers all have to be yes before somebody may act as `wanted`, in one of the two ways.
+/// Returns the authorization checks that must all pass to impersonate `target` under one of the two schemes.
 fn parts(wanted: &UserInfo, verb: &str, constrained: bool) -> Vec<Attributes> {
     let on =
         |group: &str, resource: &str, subresource: &str, namespace: &str, name: &str| Attributes {
@@ -131,7 +131,7 @@ fn parts(wanted: &UserInfo, verb: &str, constrained: bool) -> Vec<Attributes> {
     parts
 }
 
-/// Whether a user may make `request` as `wanted`; `may` judges a question about that user.
+/// Checks that the requester may make `request` as `target`. `authorize` runs one authorization check for the requester.
 pub fn check(
     wanted: &UserInfo,
     request: &Attributes,
@@ -173,7 +173,7 @@ fn constrained(
         .try_for_each(may)
 }
 
-/// The identity with the groups that everybody of its kind is in.
+/// Adds the implicit groups of an impersonated user, such as `system:authenticated` and `system:serviceaccounts`.
 pub fn complete(mut user: UserInfo) -> UserInfo {
     if let Some((namespace, _)) = service_account(&user.name)
         && user.groups.is_empty()
@@ -300,25 +300,25 @@ mod tests {
         };
         let table: [(&str, &UserInfo, &[&str], Want); 8] = [
             (
-                "nothing",
+                "no permissions",
                 &alice,
                 &[],
                 Err("impersonate-on:user-info:get pods/p"),
             ),
             (
-                "the older way",
+                "legacy",
                 &alice,
                 &["impersonate users/alice", "impersonate groups/devs"],
                 Ok(()),
             ),
             (
-                "not the group",
+                "no permission for the group",
                 &alice,
                 &["impersonate users/alice"],
                 Err("impersonate-on:user-info:get pods/p"),
             ),
             (
-                "the constrained way",
+                "constrained",
                 &alice,
                 &[
                     "impersonate-on:user-info:get pods/p",
@@ -328,19 +328,19 @@ mod tests {
                 Ok(()),
             ),
             (
-                "not who",
+                "no permission for the user",
                 &alice,
                 &["impersonate-on:user-info:get pods/p"],
                 Err("impersonate:user-info users.authentication.k8s.io/alice"),
             ),
             (
-                "an account",
+                "a service account",
                 &account,
                 &["impersonate serviceaccounts/a"],
                 Ok(()),
             ),
             (
-                "an account, constrained",
+                "a service account, constrained",
                 &account,
                 &[
                     "impersonate-on:serviceaccount:get pods/p",

@@ -1,12 +1,12 @@
-//! The group that may do everything.
+//! The authorizer for `system:masters`, the superuser group.
 
 use super::{
     Attributes, Authorizer, Decision, MASTERS, Rules, UserInfo,
     rbac::{PolicyRule, rule::ALL},
 };
 
-/// Allows whatever a member of `system:masters` asks, and has no opinion on anybody else. Comes first in a chain, so
-/// that no broken rule locks an operator out.
+/// Allows every request from a member of `system:masters`, and has no opinion on other users. It comes first in a chain, so
+/// that a broken RBAC rule cannot lock an operator out.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Masters;
 
@@ -32,7 +32,7 @@ impl Authorizer for Masters {
     }
 }
 
-/// The rules that give all resources and all paths.
+/// Returns the rules that grant every verb on all resources and all non-resource URLs.
 pub fn everything() -> [PolicyRule; 2] {
     let all = || vec![ALL.to_owned()];
     [

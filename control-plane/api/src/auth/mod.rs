@@ -1,13 +1,13 @@
-//! Who asks, and whether they may. Authenticators and authorizers answer from memory and never wait.
+//! Authentication, authorization and admission. Authenticators and authorizers work from memory and never wait for I/O.
 //!
 //! - [`certificate`], [`bootstrap`], [`statictoken`]: authenticators
 //! - [`masters`], [`rbac`]: authorizers
-//! - [`reviews`]: the kinds by which clients ask
-//! - [`serviceaccount`]: tokens of service accounts
-//! - [`chain`]: several of each in a row
-//! - [`denial`]: the text of a 403
-//! - [`impersonation`]: acting as somebody else
-//! - [`token`]: secrets that are compared and never shown
+//! - [`reviews`]: SubjectAccessReview, TokenReview and related kinds
+//! - [`serviceaccount`]: service account tokens and their authenticator
+//! - [`chain`]: chains of authenticators and of authorizers
+//! - [`denial`]: the 403 Forbidden error
+//! - [`impersonation`]: the `Impersonate-*` headers
+//! - [`token`]: secret strings with constant-time comparison and redacted output
 
 pub mod bootstrap;
 pub mod certificate;
@@ -27,121 +27,121 @@ use jiff::Timestamp;
 
 pub use crate::user::UserInfo;
 
-/// The wall clock of the shell that assembles a server.
+/// The wall clock, injected by the code that builds the server.
 pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 
-/// Who signs, and the audience of whom nobody says for whom they are: the name that clients in clusters know.
+/// The issuer of service account tokens, and their default audience. In-cluster clients know the API server by this name.
 pub const ISSUER: &str = "https://kubernetes.default.svc";
-/// Who nobody is.
+/// The user name of anonymous requests.
 pub const ANONYMOUS: &str = "system:anonymous";
-/// The group of those who showed nothing.
+/// The group of anonymous requests.
 pub const UNAUTHENTICATED: &str = "system:unauthenticated";
-/// The group of everybody who showed something good.
+/// The group of all authenticated users.
 pub const AUTHENTICATED: &str = "system:authenticated";
-/// May do everything.
+/// The superuser group, whose members are allowed every request.
 pub const MASTERS: &str = "system:masters";
 
-/// What a connection and a request bring to prove an identity.
+/// The credentials that a request and its connection present.
 pub struct Credentials<'a> {
     /// The client certificate in DER, already verified against the server's CA by TLS.
     pub certificate: Option<&'a [u8]>,
     /// The token of `Authorization: Bearer`.
     pub bearer: Option<&'a str>,
-    /// For whom a bearer token must be; one of them will do. Empty: for this server.
+    /// The accepted audiences, of which a bearer token must have one. If empty, the token must be for this server.
     pub audiences: &'a [String],
 }
 
-/// A credential was given and is not good.
+/// The error for a credential that was presented but is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct BadCredential(pub String);
 
-/// Says whose credentials are.
+/// Maps credentials to a user.
 pub trait Authenticator: Send + Sync {
-    /// `None`: this authenticator knows nothing of the credentials given; the next one is asked, and at the end the
-    /// request is anonymous.
+    /// Returns the user, or `None` if this authenticator does not recognize the credentials, so that the next one in the
+    /// chain is tried.
     fn authenticate(
         &self,
         credentials: &Credentials<'_>,
     ) -> Result<Option<UserInfo>, BadCredential>;
 
-    /// A number that changes when somebody may not be any more who this authenticator said: whoever remembers what it said
-    /// asks again then.
+    /// Returns a generation counter that changes when an identity from this authenticator may have been revoked. Callers
+    /// that cache an identity must then authenticate again.
     fn edition(&self) -> u64 {
         0
     }
 
-    /// For whom a bearer token of this authenticator's is. `None`: it has no say in that; such tokens are for this server.
+    /// Returns the audiences of a bearer token, or `None` if this authenticator knows none. Such a token is for this server.
     fn audiences(&self, _bearer: &str) -> Option<Vec<String>> {
         None
     }
 }
 
-/// What is asked for, in the words of RBAC.
+/// The request attributes that authorizers evaluate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Attributes {
-    /// `get`, `list`, `watch`, `create`, `update`, `patch`, `delete`, `deletecollection`; for paths the lower-case
-    /// method.
+    /// `get`, `list`, `watch`, `create`, `update`, `patch`, `delete` or `deletecollection`. For a non-resource request, it is
+    /// the HTTP method in lower case.
     pub verb: String,
-    /// API group; empty for the core.
+    /// The API group, which is empty for the core group.
     pub group: String,
-    /// API version.
+    /// The API version.
     pub version: String,
-    /// Plural; empty for a request that names no resource.
+    /// The plural resource name, which is empty for a non-resource request.
     pub resource: String,
-    /// Empty for the object itself.
+    /// The subresource, which is empty for a request on the object itself.
     pub subresource: String,
-    /// Empty across namespaces, and for what has none.
+    /// The namespace, which is empty for cluster-scoped resources and for requests across all namespaces.
     pub namespace: String,
-    /// Empty for a collection.
+    /// The object's name. It is empty for a collection, unless a list or watch selects one object by `metadata.name`.
     pub name: String,
-    /// Set when `resource` is empty (`/healthz`).
+    /// The URL path of a non-resource request, such as `/healthz`.
     pub path: String,
-    /// A list or watch limited to one object by `fieldSelector=metadata.name=…` carries that name in `name`.
+    /// The `labelSelector` query parameter.
     pub label_selector: Option<String>,
-    /// As the query has it.
+    /// The `fieldSelector` query parameter.
     pub field_selector: Option<String>,
 }
 
-/// What one authorizer says.
+/// The decision of one authorizer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// It may be done; nobody else is asked.
+    /// The request is allowed, and later authorizers are not consulted.
     Allow,
-    /// Ask the next one; denied when nobody allows.
+    /// The next authorizer decides. A request that no authorizer allows is forbidden.
     NoOpinion,
-    /// Denied whatever others would say; the reason is shown to the client.
+    /// The request is denied, and later authorizers are not consulted. The client sees the reason.
     Deny(String),
 }
 
-/// Says whether a user may do something.
+/// Decides whether a user may make a request.
 pub trait Authorizer: Send + Sync {
-    /// Whether this user may do this.
+    /// Returns the decision for this user and request.
     fn authorize(&self, user: &UserInfo, attributes: &Attributes) -> Decision;
 
-    /// Why [`authorize`](Self::authorize) allows this, for access reviews. Empty: nothing worth saying.
+    /// Returns the reason why [`authorize`](Self::authorize) allows a request, for access reviews. It may be empty.
     fn why_allowed(&self, _user: &UserInfo, _attributes: &Attributes) -> String {
         String::new()
     }
 
-    /// What a user may in a namespace, as far as rules can say it.
+    /// Returns the user's permissions in a namespace, as far as RBAC rules can express them.
     fn rules(&self, _user: &UserInfo, _namespace: &str) -> Rules {
         Rules::default()
     }
 }
 
-/// What a user may, as a list of rules.
+/// A user's permissions, as SelfSubjectRulesReview reports them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
-    /// Each allows what it lists.
+    /// The rules that apply to the user.
     pub rules: Vec<rbac::PolicyRule>,
-    /// Why these rules are not the whole truth.
+    /// The reason why the list of rules is incomplete, if it is.
     pub incomplete: Option<String>,
 }
 
-/// Looks at every write before it is made and may refuse it, or change it. Sees old and new state (`None`: absent).
+/// An admission plugin, which can reject or mutate each write before it is stored.
 pub trait Admission: Send + Sync {
-    /// Looks at one write; an `Err` refuses it.
+    /// Admits one write, or rejects it with an `Err`. `old` is `None` for a create, and `new` is `None` for a delete.
     fn admit(
         &self,
         user: &UserInfo,
@@ -156,9 +156,9 @@ pub trait Admission: Send + Sync {
     }
 }
 
-/// Is told of every request that was served: who sent it, whomever they acted as, what, and the status code. For
-/// heartbeats. Runs on the request's task and must not block.
+/// A hook that is called for every served request, for example to record heartbeats. It runs on the request's task and must
+/// not block.
 pub trait Observer: Send + Sync {
-    /// Is told of one request.
+    /// Records one request and its status code. `user` is the authenticated sender, not an impersonated user.
     fn served(&self, user: &Arc<UserInfo>, attributes: &Attributes, code: u16);
 }

@@ -1,15 +1,15 @@
-//! Tokens that are given at start: for tests and simulated members.
+//! Static bearer tokens that are configured at startup, for tests and simulated member clusters.
 
 use std::fmt;
 
 use super::{Authenticator, BadCredential, Credentials, UserInfo, token::SecretText};
 
-/// A list of bearer tokens and whose they are.
+/// An authenticator with a fixed list of bearer tokens and their users.
 #[derive(Default)]
 pub struct StaticTokens(Vec<(SecretText, UserInfo)>);
 
 impl StaticTokens {
-    /// Tokens, and whose they are.
+    /// Creates an authenticator from pairs of token and user.
     pub fn new(tokens: impl IntoIterator<Item = (String, UserInfo)>) -> Self {
         Self(
             tokens
@@ -19,7 +19,7 @@ impl StaticTokens {
         )
     }
 
-    /// One token, for a member of `system:masters`.
+    /// Creates an authenticator with one token, for the user `admin` in `system:masters`.
     pub fn master(token: impl Into<String>) -> Self {
         Self::new([(
             token.into(),

@@ -1,25 +1,25 @@
-//! Secrets that are compared and never shown.
+//! A string type for secrets such as tokens.
 
 use std::fmt;
 
 use sha2::{Digest, Sha256};
 
-/// A secret: printed as `[redacted]`, compared in time that says nothing of where two differ.
+/// A secret string, which is printed as `[redacted]` and compared in constant time.
 #[derive(Clone)]
 pub struct SecretText(String);
 
 impl SecretText {
-    /// Takes a text into custody.
+    /// Wraps a secret string.
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
 
-    /// The text itself. Its callers print it to the one who asked for it, or send it, and nothing else.
+    /// Returns the plain text. Callers must not log it.
     pub fn reveal(&self) -> &str {
         &self.0
     }
 
-    /// Compares digests, so that neither length nor content of what is stored shows in the time it takes.
+    /// Returns whether `other` is the secret. It compares digests, so that timing does not reveal the secret's content.
     pub fn matches(&self, other: &str) -> bool {
         let (a, b) = (
             Sha256::digest(self.0.as_bytes()),

@@ -1,5 +1,5 @@
-//! A small table of kinds, enough to try every verb: Namespace, ConfigMap, Lease, and Widget, which stands for custom
-//! resources.
+//! A test fixture with enough kinds to exercise every verb: Namespace, ConfigMap, Lease, and Widget, which stands in for a
+//! custom resource.
 #![allow(dead_code, reason = "each test uses a part")]
 
 use std::sync::Arc;
@@ -137,7 +137,7 @@ fn pointer(name: &'static str, type_: &'static str, pointer: &'static str) -> Co
     }
 }
 
-/// The kinds.
+/// Returns the four kinds, Namespace first.
 pub fn kinds() -> Vec<Kind> {
     let status = Subresource {
         name: "status",
@@ -202,7 +202,7 @@ pub fn kinds() -> Vec<Kind> {
     ]
 }
 
-/// Lets everybody do everything, but for `eve`, who may nothing.
+/// An authorizer that allows every request, except those of the user `eve`.
 pub struct AllowAll;
 
 impl Authorizer for AllowAll {
@@ -214,7 +214,7 @@ impl Authorizer for AllowAll {
     }
 }
 
-/// A server over an empty store in memory.
+/// Returns a server builder over an empty in-memory store.
 pub fn builder() -> ServerBuilder {
     let registry = Arc::new(Registry::new(kinds()));
     let store = Store::in_memory(StoreOptions::new(attributes_of(Arc::clone(&registry))));

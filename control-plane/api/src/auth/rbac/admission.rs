@@ -1,4 +1,4 @@
-//! Refuses roles and bindings by which their writer would give what they do not have, as the reference server does.
+//! The admission plugin that prevents RBAC privilege escalation, as kube-apiserver does.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::{
     status::Failure,
 };
 
-/// Escalation prevention. Whoever may `escalate` a role, or `bind` it, may give more than they have.
+/// Rejects a role or binding that grants permissions its author lacks, unless the author may `escalate` or `bind` the role.
 pub struct RbacAdmission {
     rbac: Arc<Rbac>,
     store: Store,
@@ -26,7 +26,7 @@ pub struct RbacAdmission {
 }
 
 impl RbacAdmission {
-    /// `rbac` as it is enforced; `store` for roles that it has not seen yet.
+    /// Creates the plugin. `rbac` is the authorizer in use, and `store` supplies roles that it has not indexed yet.
     pub fn new(rbac: Arc<Rbac>, store: Store) -> Self {
         let chain: Vec<Arc<dyn Authorizer>> = vec![Arc::new(Masters), Arc::clone(&rbac) as _];
         Self { rbac, store, chain }
@@ -75,7 +75,7 @@ impl RbacAdmission {
         if self.may(user, "escalate", &reference, &attributes.namespace) {
             return Ok(());
         }
-        // What others put under an aggregated role is not known beforehand.
+        // Other roles can add any rule to an aggregated role later, so writing one requires all permissions.
         let aggregates = |role: &Role| {
             role.aggregation_rule
                 .as_ref()
@@ -106,7 +106,7 @@ impl RbacAdmission {
         self.covered(user, attributes, &new.metadata.name, &wanted)
     }
 
-    /// The rules of a role as it stands in the store, which may be ahead of the index.
+    /// Returns the rules of a role from the store, which may be newer than the index. Aggregated rules come from the index.
     fn rules_of(&self, role: &RoleRef, namespace: &str) -> Result<Vec<PolicyRule>, Failure> {
         let (plural, namespace) = if role.kind == "ClusterRole" {
             ("clusterroles", None)
@@ -183,7 +183,7 @@ mod tests {
     use super::*;
     use crate::auth::rbac::Policy;
 
-    /// `dave` may write roles and bindings in `ns` and read pods there; `eve` may also escalate and bind.
+    /// Returns a plugin under which `dave` may read pods in `ns`, and `eve` may escalate and bind roles there.
     async fn admission() -> RbacAdmission {
         fn parse<T: serde::de::DeserializeOwned>(value: Value) -> T {
             serde_json::from_value(value).unwrap()

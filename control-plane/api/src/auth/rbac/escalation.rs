@@ -1,19 +1,19 @@
-//! Nobody gives what they do not have: which of the rules of a new role or binding its writer lacks.
+//! The privilege escalation check: finds the permissions in a role or binding that its author does not hold.
 
 use std::collections::{BTreeSet, HashMap};
 
 use super::rule::{PolicyRule, quoted};
 use crate::auth::UserInfo;
 
-/// Rules are broken down into single rights before they are compared; no sensible role has more of them.
+/// The limit on the single permissions that the requested rules may expand to. No realistic role has more.
 const MAX_RIGHTS: usize = 100_000;
 
-/// Whether `owned` covers all of `wanted`; what is missing, in the reference server's words, where not.
+/// Checks that `held` covers all of `requested`. The error lists the missing permissions in kube-apiserver's words.
 pub fn check(user: &UserInfo, owned: &[PolicyRule], wanted: &[PolicyRule]) -> Result<(), String> {
     let total: usize = wanted.iter().map(rights).fold(0, usize::saturating_add);
     if total > MAX_RIGHTS {
         return Err(format!(
-            "the rules name {total} single rights, of which {MAX_RIGHTS} at most can be compared with the writer's own"
+            "the rules expand to {total} permissions, but the privilege escalation check is limited to {MAX_RIGHTS}"
         ));
     }
     let mut missing = Vec::new();
@@ -85,7 +85,7 @@ fn break_down(rule: &PolicyRule, each: &mut impl FnMut(PolicyRule)) {
     }
 }
 
-/// Puts the verbs on one resource (and one name) into one rule.
+/// Merges the verbs for the same group, resource and name into one rule.
 fn compact(rights: Vec<PolicyRule>) -> Vec<PolicyRule> {
     let mut rules: Vec<PolicyRule> = Vec::new();
     let mut places: HashMap<_, usize> = HashMap::new();
@@ -246,7 +246,7 @@ mod tests {
         };
         let error = check(&UserInfo::default(), &[], &vec![flood; 3]).unwrap_err();
         assert!(
-            error.starts_with("the rules name 3000000000000 single rights"),
+            error.starts_with("the rules expand to 3000000000000 permissions"),
             "{error}"
         );
     }

@@ -1,4 +1,4 @@
-//! Roles and bindings, compiled: from a subject to what it may, so that a decision looks at nothing else.
+//! The RBAC index: roles and bindings compiled by subject, so that a decision reads only the rules of the requesting user.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -22,37 +22,37 @@ fn null_is_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
     Ok(Option::deserialize(from)?.unwrap_or_default())
 }
 
-/// A Role or ClusterRole, as far as decisions need it.
+/// The fields of a Role or ClusterRole that authorization needs.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Role {
-    /// Name and namespace.
+    /// The role's name, namespace and labels.
     pub metadata: Metadata,
-    /// What it allows.
+    /// The role's own rules.
     #[serde(deserialize_with = "null_is_default")]
     pub rules: Vec<PolicyRule>,
-    /// Its rules are those of the ClusterRoles that any of these selectors match.
+    /// If set, the role has the rules of the selected ClusterRoles instead of its own.
     pub aggregation_rule: Option<AggregationRule>,
 }
 
-/// Which ClusterRoles a ClusterRole is made of.
+/// The selection of ClusterRoles that an aggregated ClusterRole combines.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct AggregationRule {
-    /// Roles that match one of these are taken in.
+    /// A ClusterRole is included if it matches any of these selectors.
     #[serde(deserialize_with = "null_is_default")]
     pub cluster_role_selectors: Vec<meta::LabelSelector>,
 }
 
-/// Of `metadata`, what RBAC looks at.
+/// The fields of `metadata` that RBAC uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Metadata {
-    /// Of the object.
+    /// The object's name.
     pub name: String,
-    /// Empty for cluster-wide kinds.
+    /// The object's namespace, which is empty for cluster-scoped kinds.
     pub namespace: String,
-    /// What aggregation selects by.
+    /// The labels that aggregation rules select on.
     #[serde(deserialize_with = "null_is_default")]
     pub labels: BTreeMap<String, String>,
 }
@@ -61,38 +61,38 @@ pub struct Metadata {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Binding {
-    /// Name and namespace.
+    /// The binding's name and namespace.
     pub metadata: Metadata,
-    /// To whom the role is given.
+    /// The subjects that are granted the role.
     #[serde(deserialize_with = "null_is_default")]
     pub subjects: Vec<Subject>,
-    /// The role that is given.
+    /// The role that is granted.
     pub role_ref: RoleRef,
 }
 
-/// Whom a binding is for.
+/// A user, group or service account that a binding applies to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Subject {
     /// `User`, `Group` or `ServiceAccount`.
     pub kind: String,
-    /// Of the subject.
+    /// The subject's name.
     pub name: String,
-    /// Of a service account; empty is the binding's own.
+    /// The namespace of a service account. If empty, it is the binding's namespace.
     pub namespace: String,
 }
 
-/// What a binding gives.
+/// A binding's reference to a role.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct RoleRef {
     /// `Role` or `ClusterRole`.
     pub kind: String,
-    /// Of the role.
+    /// The role's name.
     pub name: String,
 }
 
-/// Everything that RBAC knows at one moment.
+/// A snapshot of all roles and bindings.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Policy {
     /// All Roles.
@@ -105,7 +105,7 @@ pub struct Policy {
     pub cluster_role_bindings: Vec<Binding>,
 }
 
-/// What one binding gives to one subject.
+/// The rules that one binding grants to one subject.
 #[derive(Clone, Debug)]
 pub(super) struct Grant {
     rules: Arc<[PolicyRule]>,
@@ -128,7 +128,7 @@ pub struct Index {
     cluster_roles: HashMap<String, Arc<[PolicyRule]>>,
 }
 
-/// The user name of a service account.
+/// Returns the user name of a service account.
 pub fn service_account_user(namespace: &str, name: &str) -> String {
     format!("system:serviceaccount:{namespace}:{name}")
 }
@@ -190,7 +190,7 @@ impl Index {
         }
     }
 
-    /// The rules of a role as a binding in this namespace names it. `None`: there is no such role.
+    /// Returns the rules of the role that a binding in `namespace` refers to, or `None` if the role does not exist.
     pub fn role(&self, role: &RoleRef, namespace: &str) -> Option<Arc<[PolicyRule]>> {
         match role.kind.as_str() {
             "ClusterRole" => self.cluster_roles.get(&role.name).cloned(),
@@ -202,7 +202,7 @@ impl Index {
         }
     }
 
-    /// Everything that applies to a user in a namespace (empty: at the cluster scope).
+    /// Returns the grants that apply to a user in a namespace, or at the cluster scope if `namespace` is empty.
     fn grants<'a>(
         &'a self,
         user: &'a UserInfo,
@@ -221,13 +221,13 @@ impl Index {
         })
     }
 
-    /// The grant that allows a request.
+    /// Returns the first grant that allows a request.
     pub(super) fn find<'a>(
         &'a self,
         user: &'a UserInfo,
         request: &'a Attributes,
     ) -> Option<&'a Grant> {
-        // A path is in no namespace.
+        // Non-resource URLs are cluster-scoped.
         let namespace = if request.resource.is_empty() {
             ""
         } else {
@@ -237,26 +237,26 @@ impl Index {
             .find(|grant| grant.rules.iter().any(|rule| rule.allows(request)))
     }
 
-    /// Whether any rule allows a request.
+    /// Returns whether any rule allows a request.
     pub fn allows(&self, user: &UserInfo, request: &Attributes) -> bool {
         self.find(user, request).is_some()
     }
 
-    /// Every rule that a user has in a namespace (empty: at the cluster scope).
+    /// Returns a user's rules in a namespace, or at the cluster scope if `namespace` is empty.
     pub fn rules_for(&self, user: &UserInfo, namespace: &str) -> Vec<PolicyRule> {
         self.grants(user, namespace)
             .flat_map(|grant| grant.rules.iter().cloned())
             .collect()
     }
 
-    /// A ClusterRole's rules, aggregated ones included.
+    /// Returns a ClusterRole's rules after aggregation.
     pub fn cluster_role(&self, name: &str) -> Option<&Arc<[PolicyRule]>> {
         self.cluster_roles.get(name)
     }
 }
 
 impl Grant {
-    /// `RBAC: allowed by …`, in the reference server's words.
+    /// Returns the reason `RBAC: allowed by …`, worded as in kube-apiserver.
     pub fn describe(&self) -> String {
         let Binding {
             metadata,
@@ -285,8 +285,8 @@ impl Grant {
     }
 }
 
-/// The rules of each ClusterRole. One with an aggregation rule has those of all that it selects, which may themselves be
-/// aggregated; a circle adds nothing.
+/// Returns the rules of each ClusterRole. An aggregated role has the rules of all roles that it selects, which may themselves
+/// be aggregated. A cycle adds nothing.
 fn aggregate(roles: &[Role]) -> HashMap<String, Arc<[PolicyRule]>> {
     let selects = |role: &Role| -> Option<Vec<LabelSelector>> {
         let rule = role.aggregation_rule.as_ref()?;

@@ -1,10 +1,10 @@
-//! Roles and bindings, evaluated as the reference server evaluates them.
+//! The RBAC authorizer, with kube-apiserver's semantics.
 //!
-//! - [`rule`]: one rule and what it covers
+//! - [`rule`]: matching of a single rule
 //! - [`index`]: all roles and bindings, compiled by subject
-//! - [`escalation`]: what a writer of roles lacks
-//! - [`admission`]: refuses what escalates
-//! - `feed`: keeps the index in step with the store
+//! - [`escalation`]: the privilege escalation check
+//! - [`admission`]: the admission plugin that runs this check
+//! - `sync`: keeps the index in sync with the store
 
 pub mod admission;
 pub mod escalation;
@@ -24,27 +24,27 @@ pub use rule::PolicyRule;
 
 use super::{Attributes, Authorizer, Decision, Rules, UserInfo};
 
-/// Allows what roles and bindings give, and has no opinion on the rest.
+/// Allows the requests that roles and bindings grant, and has no opinion on others.
 #[derive(Debug, Default)]
 pub struct Rbac {
     index: RwLock<Arc<Index>>,
 }
 
 impl Rbac {
-    /// An authorizer of this policy.
+    /// Creates an authorizer that enforces `policy`.
     pub fn new(policy: &Policy) -> Self {
         let rbac = Self::default();
         rbac.set(policy);
         rbac
     }
 
-    /// Goes by another policy from now on.
+    /// Replaces the enforced policy.
     pub fn set(&self, policy: &Policy) {
         let index = Arc::new(Index::compile(policy));
         *self.index.write() = index;
     }
 
-    /// The policy as it is enforced now.
+    /// Returns the index of the currently enforced policy.
     pub fn index(&self) -> Arc<Index> {
         Arc::clone(&self.index.read())
     }

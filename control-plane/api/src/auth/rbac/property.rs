@@ -1,4 +1,4 @@
-//! The compiled index against an evaluator that reads the policy as it is written, and escalation against decisions.
+//! Property tests that compare the RBAC index with a naive evaluator, and the escalation check with authorization decisions.
 
 use proptest::{prelude::*, sample::select};
 
@@ -9,7 +9,7 @@ use super::{
 };
 use crate::auth::{Attributes, UserInfo};
 
-/// The definition, from binding to rule, with no shortcut.
+/// Authorizes a request by walking every binding and rule, without an index.
 fn naive(policy: &Policy, user: &UserInfo, request: &Attributes) -> bool {
     let is_subject = |subject: &Subject, home: &str| match subject.kind.as_str() {
         "User" => subject.name == user.name,
@@ -109,7 +109,7 @@ const NAMES: &[&str] = &["a", "b"];
 const PATHS: &[&str] = &["/x", "/x/*", "/x/y", "*"];
 const NAMESPACES: &[&str] = &["n", "m"];
 
-/// Of resources or of paths, as validation has it.
+/// Generates a rule for either resources or non-resource URLs, because validation forbids both in one rule.
 fn rule() -> impl Strategy<Value = PolicyRule> {
     let resources = (texts(GROUPS, 2), texts(RESOURCES, 2), texts(NAMES, 1)).prop_map(
         |(api_groups, resources, resource_names)| PolicyRule {
@@ -127,7 +127,7 @@ fn rule() -> impl Strategy<Value = PolicyRule> {
         .prop_map(|(verbs, rule)| PolicyRule { verbs, ..rule })
 }
 
-/// Names are unique, as the store keeps them.
+/// Generates roles with unique names, as in the store.
 fn roles(namespaced: bool) -> impl Strategy<Value = Vec<Role>> {
     let one = prop::collection::vec(rule(), 0..3);
     prop::collection::vec(one, 4).prop_map(move |rules| {
@@ -242,7 +242,7 @@ fn request() -> impl Strategy<Value = Attributes> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
-    /// The compiled index decides as the definition does.
+    /// The compiled index and the naive evaluator make the same decisions.
     #[test]
     fn the_index_is_the_definition(
         (roles, cluster_roles) in (roles(true), roles(false)),
@@ -257,7 +257,7 @@ proptest! {
         }
     }
 
-    /// What escalation lets through gives no request that its writer could not make.
+    /// Rules that pass the escalation check allow no request that their author could not make.
     #[test]
     fn nobody_gives_what_they_do_not_have(
         owned in prop::collection::vec(rule(), 0..4),
@@ -274,7 +274,7 @@ proptest! {
         }
     }
 
-    /// Whoever has the rules may give them.
+    /// A user may always grant the rules that they hold.
     #[test]
     fn what_one_has_one_may_give(owned in prop::collection::vec(rule(), 0..4)) {
         prop_assert_eq!(escalation::check(&UserInfo::default(), &owned, &owned), Ok(()));

@@ -1,4 +1,4 @@
-//! One rule of a role, and whether it covers a request. Matching is the reference server's, letter by letter.
+//! A single RBAC rule and how it matches a request. Matching is exactly kube-apiserver's.
 
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -7,41 +7,37 @@ use crate::auth::Attributes;
 /// Matches every verb, group, resource or path.
 pub const ALL: &str = "*";
 
-/// What some verbs may be used on.
+/// A set of verbs, and the resources or non-resource URLs that they are allowed on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PolicyRule {
-    /// Verbs; `*` is all of them.
+    /// The verbs; `*` matches all.
     #[serde(deserialize_with = "null_is_empty")]
     pub verbs: Vec<String>,
-    /// The core group is the empty text.
     #[serde(
         deserialize_with = "null_is_empty",
         skip_serializing_if = "Vec::is_empty"
     )]
-    /// API groups; `*` is all of them.
+    /// The API groups; the empty string is the core group, and `*` matches all.
     pub api_groups: Vec<String>,
-    /// Plurals, `pods/log` for a subresource, `*/scale` for that subresource of everything.
     #[serde(
         deserialize_with = "null_is_empty",
         skip_serializing_if = "Vec::is_empty"
     )]
-    /// Plurals, with a subresource behind a slash; `*` is all of them.
+    /// The plural resources; `pods/log` is a subresource, `*/scale` is that subresource of any resource, and `*` matches all.
     pub resources: Vec<String>,
-    /// Empty: all names.
     #[serde(
         deserialize_with = "null_is_empty",
         skip_serializing_if = "Vec::is_empty"
     )]
-    /// Names of objects; empty is all of them.
+    /// The object names; an empty list matches all.
     pub resource_names: Vec<String>,
-    /// Paths, with `*` at the end for everything behind.
     #[serde(
         rename = "nonResourceURLs",
         deserialize_with = "null_is_empty",
         skip_serializing_if = "Vec::is_empty"
     )]
-    /// Paths that name no resource; a `*` at the end is whatever follows.
+    /// The non-resource URL paths; a trailing `*` matches any suffix.
     pub non_resource_urls: Vec<String>,
 }
 
@@ -58,7 +54,7 @@ fn has_or_all(list: &[String], item: &str) -> bool {
 }
 
 impl PolicyRule {
-    /// Whether this rule allows that request.
+    /// Returns whether this rule allows a request.
     pub fn allows(&self, request: &Attributes) -> bool {
         if !has_or_all(&self.verbs, &request.verb) {
             return false;
@@ -84,8 +80,8 @@ impl PolicyRule {
         })
     }
 
-    /// Whether whoever has this rule has all of `wanted`, which names one verb, and one resource of one group, with one
-    /// name at most, or one path.
+    /// Returns whether this rule includes `requested`, which is a single permission: one verb on one URL path, or on one
+    /// resource of one group with at most one name.
     pub(super) fn covers(&self, wanted: &PolicyRule) -> bool {
         let all_of = |have: &[String], want: &[String]| {
             has(have, ALL) || want.iter().all(|item| has(have, item))
@@ -110,7 +106,7 @@ impl PolicyRule {
                 .all(|path| self.covers_path(path))
     }
 
-    /// `{APIGroups:[""], Resources:["pods"], Verbs:["get"]}`: as the reference server writes a rule into an error.
+    /// Formats the rule as in kube-apiserver's errors: `{APIGroups:[""], Resources:["pods"], Verbs:["get"]}`.
     pub(super) fn describe(&self) -> String {
         let parts = [
             ("APIGroups", &self.api_groups),
@@ -128,7 +124,7 @@ impl PolicyRule {
     }
 }
 
-/// `["a" "b"]`.
+/// Formats a list as Go's `%q` does: `["a" "b"]`.
 pub(super) fn quoted(items: &[String]) -> String {
     let items = items
         .iter()
@@ -144,7 +140,7 @@ fn resource_matches(pattern: &str, request: &Attributes) -> bool {
     if request.subresource.is_empty() {
         return pattern == request.resource;
     }
-    // `pods/*` is not a pattern there, and so gives nothing here.
+    // kube-apiserver does not treat `pods/*` as a wildcard, so it is not one here.
     pattern
         .split_once('/')
         .is_some_and(|(resource, subresource)| {
@@ -244,7 +240,7 @@ mod tests {
         };
         assert!(
             !everything.allows(&request),
-            "all resources are not all paths"
+            "a resource wildcard must not match URLs"
         );
     }
 

@@ -1,4 +1,4 @@
-//! Keeps the index in step with the store.
+//! Keeps the RBAC index in sync with the roles and bindings in the store.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -12,10 +12,10 @@ use super::{
     index::{Binding, GROUP, Role},
 };
 
-/// Changes that come within this time of the first are taken together.
+/// Changes within this time of the first one are batched into one rebuild of the index.
 const SETTLE: Duration = Duration::from_millis(5);
 
-/// One of the four kinds: what is there, and what changes.
+/// The informer and the decoded objects of one of the four RBAC kinds.
 struct Table<T> {
     informer: Informer,
     objects: BTreeMap<Arc<str>, T>,
@@ -39,14 +39,14 @@ impl<T: DeserializeOwned> Table<T> {
                 self.objects.insert(Arc::clone(&object.key.path), parsed);
             }
             Err(error) => {
-                // What cannot be read gives no rights.
-                tracing::warn!(key = ?object.key, %error, "unreadable RBAC object");
+                // An object that cannot be decoded grants no permissions.
+                tracing::warn!(key = ?object.key, %error, "failed to decode RBAC object");
                 self.objects.remove(&object.key.path);
             }
         }
     }
 
-    /// Waits for a change and takes it. `false`: the store is closed.
+    /// Waits for the next watch event and applies it. Returns `false` if the store is closed.
     async fn follow(&mut self) -> bool {
         let Some(event) = self.informer.next_event().await else {
             return false;
@@ -102,7 +102,7 @@ impl Tables {
 }
 
 impl Rbac {
-    /// Goes by what the store holds. The second part keeps it in step until `stop`, and is to be spawned.
+    /// Creates an authorizer from the store's RBAC objects. The caller spawns the returned future, which syncs it until `stop`.
     pub fn of_store(
         store: &Store,
         stop: CancellationToken,

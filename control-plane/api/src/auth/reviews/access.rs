@@ -1,4 +1,4 @@
-//! Reviews of what somebody may.
+//! SubjectAccessReview, its self and local variants, and SelfSubjectRulesReview.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -13,13 +13,13 @@ use crate::{
     status::Failure,
 };
 
-/// Whose access is reviewed.
+/// The variant of an access review, which determines the user that is checked.
 pub(super) enum About {
-    /// The one who asks.
+    /// SelfSubjectAccessReview checks the requesting user.
     Asker,
-    /// The one whom the spec names.
+    /// SubjectAccessReview checks the user in the spec.
     Named,
-    /// The same, in the namespace of the request only.
+    /// LocalSubjectAccessReview checks the user in the spec, in the request's namespace only.
     NamedHere,
 }
 
@@ -135,7 +135,7 @@ impl Review for AccessReview {
     }
 }
 
-/// SelfSubjectRulesReview.
+/// The handler of SelfSubjectRulesReview.
 pub(super) struct RulesReview(pub Arc<[Arc<dyn Authorizer>]>);
 
 impl RulesReview {
@@ -160,7 +160,7 @@ impl RulesReview {
                 }
             }
         }
-        // The reference server gives the answer alone.
+        // kube-apiserver returns only the status.
         body["metadata"] = json!({});
         body["spec"] = json!({});
         body["status"] = json!({

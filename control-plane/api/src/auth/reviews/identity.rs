@@ -1,4 +1,4 @@
-//! Reviews of who somebody is.
+//! SelfSubjectReview and TokenReview.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::{
     status::Failure,
 };
 
-/// SelfSubjectReview: `kubectl auth whoami`.
+/// The handler of SelfSubjectReview, which `kubectl auth whoami` uses.
 pub(super) struct SelfReview;
 
 impl Review for SelfReview {
@@ -28,11 +28,11 @@ impl Review for SelfReview {
     }
 }
 
-/// TokenReview: whose a bearer token is.
+/// The handler of TokenReview, which authenticates a bearer token.
 pub(super) struct TokenReview(pub Arc<[Arc<dyn Authenticator>]>);
 
 impl TokenReview {
-    /// Whose a token is, and for which of the audiences that were asked for.
+    /// Returns the review's status: the token's user, and the requested audiences that the token is valid for.
     fn status(&self, token: &str, asked: &Value) -> Value {
         let refused = json!({"user": {}, "error": "invalid bearer token"});
         let asked = asked.as_array().into_iter().flatten();

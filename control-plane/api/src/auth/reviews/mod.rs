@@ -1,4 +1,4 @@
-//! The kinds by which clients ask who they are and what they, or others, may. Nothing of them is stored.
+//! The review kinds of `authorization.k8s.io` and `authentication.k8s.io`. They are evaluated on create and never stored.
 //!
 //! - [`access`](self): SelfSubjectAccessReview, SubjectAccessReview, LocalSubjectAccessReview, SelfSubjectRulesReview
 //! - [`identity`](self): SelfSubjectReview, TokenReview
@@ -24,7 +24,7 @@ use crate::{
 const AUTHORIZATION: &str = "authorization.k8s.io";
 pub(super) const AUTHENTICATION: &str = "authentication.k8s.io";
 
-/// All six kinds, answered by these chains.
+/// Returns the six review kinds, which are evaluated by the given chains.
 pub fn kinds(
     authenticators: Arc<[Arc<dyn Authenticator>]>,
     authorizers: &Arc<[Arc<dyn Authorizer>]>,
@@ -104,7 +104,7 @@ pub(super) fn kind(
     }
 }
 
-/// As the reference server fails a review: neither kind nor name are told.
+/// Returns the Invalid error for a review. As in kube-apiserver, it has neither a kind nor a name.
 fn invalid(group: &str, errors: &[evenkeel_shared::field::FieldError]) -> Failure {
     let mut failure = Failure::invalid(group, "", "", errors);
     if let Some(details) = failure.details.as_object_mut() {
@@ -113,7 +113,7 @@ fn invalid(group: &str, errors: &[evenkeel_shared::field::FieldError]) -> Failur
     failure
 }
 
-/// `userInfo` of a status.
+/// Returns the `userInfo` of a review's status.
 fn user_info(user: &UserInfo) -> Value {
     let mut info = Map::new();
     info.insert("username".into(), user.name.clone().into());

@@ -1,11 +1,11 @@
-//! What is wrong with the question of an access review: everything is told at once.
+//! Validation of access reviews. All field errors are reported together.
 
 use evenkeel_shared::{field::FieldError, validate::names};
 use serde_json::{Value, json};
 
 use super::access::About;
 
-/// Wire forms write what is not set as null or as an empty value.
+/// Returns whether a field is unset, which clients encode as null or as an empty value.
 fn is_unset(value: &Value) -> bool {
     match value {
         Value::Null => true,
@@ -16,7 +16,7 @@ fn is_unset(value: &Value) -> bool {
     }
 }
 
-/// Finds what is wrong with a review. `namespace`: that of the request.
+/// Returns the field errors of an access review. `namespace` is the namespace of the request.
 pub(super) fn question(about: &About, body: &Value, namespace: Option<&str>) -> Vec<FieldError> {
     let spec = &body["spec"];
     let (resource, path) = (&spec["resourceAttributes"], &spec["nonResourceAttributes"]);
@@ -59,7 +59,7 @@ pub(super) fn question(about: &About, body: &Value, namespace: Option<&str>) -> 
     errors
 }
 
-/// A review has no name and nothing else that stored objects have.
+/// Checks that `metadata` is empty, except for `managedFields` and the namespace of a LocalSubjectAccessReview.
 fn metadata(metadata: &Value, here: bool) -> Option<FieldError> {
     let is_set = |name: &str, value: &Value| {
         name != "managedFields" && !(here && name == "namespace") && !is_unset(value)
@@ -79,7 +79,7 @@ fn metadata(metadata: &Value, here: bool) -> Option<FieldError> {
     Some(error)
 }
 
-/// Selectors of what is asked for: a text, or requirements.
+/// Validates the field and label selectors, each of which has either `rawSelector` or `requirements`.
 fn selectors(resource: &Value, errors: &mut Vec<FieldError>) {
     for field in ["fieldSelector", "labelSelector"] {
         let (selector, at) = (&resource[field], format!("spec.resourceAttributes.{field}"));
@@ -106,7 +106,7 @@ fn selectors(resource: &Value, errors: &mut Vec<FieldError>) {
     }
 }
 
-/// Operators that are not known here may be those of a newer client.
+/// Validates one selector requirement. Unknown operators are accepted, because a newer client may send them.
 fn requirement(part: &Value, of_labels: bool, at: &str, errors: &mut Vec<FieldError>) {
     let (key, values) = (part["key"].as_str().unwrap_or_default(), &part["values"]);
     if of_labels {

@@ -47,7 +47,7 @@ fn ask(plural: &str, user: &str, groups: &[&str], body: Value) -> Result<Value, 
         dry_run: false,
         labelled: false,
     };
-    futures::FutureExt::now_or_never(review.review(ctx, body)).expect("answered at once")
+    futures::FutureExt::now_or_never(review.review(ctx, body)).expect("an immediate result")
 }
 
 const SELF: &str = "selfsubjectaccessreviews";

@@ -1,4 +1,4 @@
-//! Whose a token is.
+//! The authenticator for service account tokens.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,10 @@ use crate::auth::{
     Authenticator, BadCredential, Clock, Credentials, UserInfo, rbac::service_account_user,
 };
 
-/// Everybody who is a service account.
+/// The group of all service accounts.
 const GROUP: &str = "system:serviceaccounts";
 
-/// Authenticates bearers of tokens of service accounts.
+/// Authenticates service account tokens.
 pub struct ServiceAccounts {
     store: Store,
     keys: Keys,
@@ -20,12 +20,12 @@ pub struct ServiceAccounts {
 }
 
 impl ServiceAccounts {
-    /// `store` has the accounts, `keys` verify, `clock` tells what has expired.
+    /// Creates an authenticator that looks up accounts in `store`, verifies with `keys`, and checks expiration against `clock`.
     pub fn new(store: Store, keys: Keys, clock: Clock) -> Self {
         Self { store, keys, clock }
     }
 
-    /// Whether what a token names still stands as it was, and under which `extra` that is told.
+    /// Checks that the token's bound objects still exist with the same UID, and returns the user's `extra` entries for them.
     fn bound(&self, about: &token::About) -> Result<BTreeMap<String, Vec<String>>, &'static str> {
         let mut extra = BTreeMap::new();
         let bound = [&about.pod, &about.secret, &about.node];
@@ -36,7 +36,7 @@ impl ServiceAccounts {
             let namespace = (kind != "Node").then_some(about.namespace.as_str());
             let object = find(&self.store, plural, namespace, &named.name);
             if object.is_none_or(|object| uid(&object) != named.uid) {
-                return Err("what it is bound to is gone");
+                return Err("its bound object was deleted");
             }
             if kind != "Secret" {
                 let plain = kind.to_lowercase();
@@ -71,7 +71,7 @@ impl Authenticator for ServiceAccounts {
             audiences => audiences.iter().any(|audience| is_for(audience)),
         };
         if !is_meant {
-            return Err(bad(&"it is for somebody else"));
+            return Err(bad(&"its audience does not match"));
         }
         let about = &claims.about;
         let account = &about.serviceaccount;
@@ -83,7 +83,7 @@ impl Authenticator for ServiceAccounts {
         )
         .is_some_and(|object| uid(&object) == account.uid);
         if !stands {
-            return Err(bad(&"the account is gone"));
+            return Err(bad(&"the account was deleted"));
         }
         let mut extra = self.bound(about).map_err(|why| bad(&why))?;
         extra.insert(

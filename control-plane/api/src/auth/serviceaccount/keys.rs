@@ -1,10 +1,10 @@
-//! The keys that sign and verify tokens, kept in a Secret of `kube-system`, so that they outlive the process and every
-//! replica has the same.
+//! The signing keys for service account tokens, and their rotation. They are stored in a Secret in `kube-system`, so that they
+//! survive a restart and all replicas share them.
 //!
-//! 1. A key's name is `key-` and the second since 1970 in which it was made; it stands as `kid` in what it signs.
-//! 2. The newest key signs; every key in the Secret verifies. Whoever takes a key out of the Secret ends its tokens.
-//! 3. A key that has signed for [`ROTATION`] gets a successor.
-//! 4. A key goes when nothing that it signed can still be good: [`MAX_LIFETIME`] after its successor came.
+//! 1. A key's name is `key-` and its creation time in Unix seconds. The name is the `kid` of the tokens that it signs.
+//! 2. The newest key signs, and every key in the Secret verifies. Removing a key from the Secret revokes its tokens.
+//! 3. A new key is added when the newest is [`ROTATION`] old.
+//! 4. A key is removed when all of its tokens have expired, which is [`MAX_LIFETIME`] after the next key was added.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -23,31 +23,31 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// Where the Secret is.
+/// The namespace of the key Secret.
 pub const NAMESPACE: &str = "kube-system";
-/// Its name.
+/// The name of the key Secret.
 pub const NAME: &str = "service-account-keys";
-/// Its type.
+/// The type of the key Secret.
 pub const TYPE: &str = "evenkeel.io/service-account-keys";
-/// How long a key signs.
+/// How long a key is used for signing.
 pub const ROTATION: SignedDuration = SignedDuration::from_hours(90 * 24);
-/// How long a token may be good at most.
+/// The maximum lifetime of a token.
 pub const MAX_LIFETIME: SignedDuration = SignedDuration::from_hours(365 * 24);
 
 const PREFIX: &str = "key-";
 
-/// A key could not be made, read or used. Says nothing of the key.
+/// The error for a signing key that is missing or unusable. It contains no key material.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    /// There is no Secret, or no key in it.
-    #[error("there is no key for the tokens of service accounts")]
+    /// The Secret does not exist or has no key.
+    #[error("no service account signing key in Secret {NAMESPACE}/{NAME}")]
     None,
-    /// It cannot be made, or does not sign.
-    #[error("the key cannot be used")]
+    /// Generating a key or signing with it failed.
+    #[error("failed to generate or use the service account signing key")]
     Unusable,
 }
 
-/// The keys of one state of the Secret, by name.
+/// The parsed keys of one revision of the Secret, by name.
 pub(super) struct Ring(BTreeMap<String, EcdsaKeyPair>);
 
 impl Ring {
@@ -64,20 +64,20 @@ impl Ring {
             let bytes = BASE64_STANDARD.decode(text).ok()?;
             let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &bytes);
             if pair.is_err() {
-                tracing::error!(key = name, "a key of service accounts cannot be read");
+                tracing::error!(key = name, "failed to parse service account key");
             }
             Some((name, pair.ok()?))
         });
         Self(keys.collect())
     }
 
-    /// The name of the key that signs.
+    /// Returns the name of the current signing key.
     pub fn signer(&self) -> Result<&str, KeyError> {
         let newest = self.0.keys().max_by_key(|name| made(name));
         newest.map(String::as_str).ok_or(KeyError::None)
     }
 
-    /// Signs a message with a key.
+    /// Signs a message with the named key.
     pub fn sign(&self, name: &str, message: &[u8]) -> Result<Vec<u8>, KeyError> {
         let pair = self.0.get(name).ok_or(KeyError::None)?;
         let signature = pair
@@ -86,7 +86,7 @@ impl Ring {
         Ok(signature.as_ref().to_vec())
     }
 
-    /// Whether a key made a signature of a message.
+    /// Returns whether the named key signed the message.
     pub fn verifies(&self, name: &str, message: &[u8], signature: &[u8]) -> bool {
         self.0.get(name).is_some_and(|pair| {
             UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, pair.public_key().as_ref())
@@ -96,25 +96,25 @@ impl Ring {
     }
 }
 
-/// When a key was made, by its name.
+/// Returns the creation time in a key's name.
 fn made(name: &str) -> Option<Timestamp> {
     let second = name.strip_prefix(PREFIX)?.parse().ok()?;
     Timestamp::from_second(second).ok()
 }
 
-/// The text of a Secret, and its keys.
+/// The Secret's JSON, and the keys that were parsed from it.
 type Held = (Bytes, Arc<Ring>);
 
-/// The keys as they stand in the store.
+/// A cached view of the signing keys in the store.
 #[derive(Clone)]
 pub struct Keys {
     store: Store,
-    /// What was read last: keys are not taken apart for every request.
+    /// The last Secret that was read, so that the keys are not parsed for every request.
     read: Arc<Mutex<Option<Held>>>,
 }
 
 impl Keys {
-    /// The keys in a store.
+    /// Creates a view of the keys in `store`.
     pub fn new(store: Store) -> Self {
         Self {
             store,
@@ -126,7 +126,7 @@ impl Keys {
         let key = Key::new(Resource::new("", "secrets"), Some(NAMESPACE), NAME);
         let json = self.store.get(&key).ok_or(KeyError::None)?.json.clone();
         let mut read = self.read.lock();
-        // The bytes that are held are not freed, so that the place is theirs alone.
+        // The cache keeps its bytes alive, so the same address and length imply the same content.
         if let Some((held, ring)) = &*read
             && (held.as_ptr(), held.len()) == (json.as_ptr(), json.len())
         {
@@ -138,10 +138,10 @@ impl Keys {
     }
 }
 
-/// The Secret as it should stand; `None`: it may stay as it is. `secret`: as it stands, `null` when it is not there.
+/// Returns the Secret after key rotation, or `None` if nothing is due. `secret` is the current one, or `null` if missing.
 ///
 /// # Errors
-/// No key can be made.
+/// Fails if a key cannot be generated.
 pub fn settle(secret: &Value, now: Timestamp) -> Result<Option<Value>, KeyError> {
     let mut next = if secret.is_null() {
         json!({

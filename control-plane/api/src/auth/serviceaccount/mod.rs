@@ -1,12 +1,12 @@
-//! Service accounts: tokens that this server signs for them, and who their bearers are.
+//! Service account tokens: issuing and authenticating them.
 //!
-//! - [`keys`]: the keys that sign and verify, kept in a Secret
-//! - [`token`]: signed tokens
-//! - [`authenticator`](self): whose a token is
-//! - [`request`](self): `serviceaccounts/NAME/token`
+//! - [`keys`]: the signing keys and their rotation
+//! - [`token`]: the JWT format
+//! - [`authenticator`](self): the authenticator
+//! - [`request`](self): the TokenRequest API at `serviceaccounts/NAME/token`
 //!
-//! A token names its account and the account's uid, so that it ends with the account and is not its namesake's. Bound to a
-//! Pod, a Secret or a Node, it ends with that as well.
+//! A token contains its ServiceAccount's UID, so deleting the account revokes it, even if the account is recreated. A token
+//! that is bound to a Pod, Secret or Node is also revoked when that object is deleted.
 
 mod authenticator;
 pub mod keys;
@@ -21,10 +21,10 @@ use serde_json::Value;
 pub use self::{authenticator::ServiceAccounts, request::action};
 pub use super::ISSUER;
 
-/// Of a kind that tokens are bound to: the kind and its plural.
+/// The kinds that a token can be bound to, with their plural resource names.
 const BINDABLE: [(&str, &str); 3] = [("Pod", "pods"), ("Secret", "secrets"), ("Node", "nodes")];
 
-/// An object of the core group as it stands in the store. `None`: it is not there, or cannot be read.
+/// Returns an object of the core group from the store, or `None` if it is missing or cannot be decoded.
 fn find(store: &Store, plural: &str, namespace: Option<&str>, name: &str) -> Option<Value> {
     let key = Key::new(Resource::new("", plural), namespace, name);
     serde_json::from_slice(&store.get(&key)?.json).ok()

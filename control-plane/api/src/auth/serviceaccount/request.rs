@@ -1,4 +1,4 @@
-//! `serviceaccounts/NAME/token`: a token is asked for and signed. Nothing is stored.
+//! The TokenRequest API at `serviceaccounts/NAME/token`. It signs a token and stores nothing.
 
 use std::sync::Arc;
 
@@ -25,14 +25,14 @@ use crate::{
     status::Failure,
 };
 
-/// How long a token is good that nobody says it of, in seconds.
+/// The default of `spec.expirationSeconds`.
 const DEFAULT: i64 = 3600;
-/// The least that may be asked for, in seconds.
+/// The minimum of `spec.expirationSeconds`.
 const LEAST: i64 = 600;
-/// The most, in seconds; what is above [`MAX_LIFETIME`] gets that.
+/// The maximum of `spec.expirationSeconds`. A valid value above [`MAX_LIFETIME`] is capped to it.
 const MOST: i64 = 1 << 32;
 
-/// The subresource `token` of service accounts.
+/// Returns the `token` subresource of ServiceAccounts.
 pub fn action(store: Store, keys: Keys) -> Subresource {
     let review = TokenRequest { store, keys };
     Subresource {
@@ -133,7 +133,7 @@ impl TokenRequest {
         Ok(body)
     }
 
-    /// Binds a token to an object, which must be there.
+    /// Binds a token to an object, which must exist.
     fn bind(&self, about: &mut About, reference: &mut Value) -> Result<(), Failure> {
         let text = |field: &str| reference[field].as_str().unwrap_or_default().to_owned();
         let (kind, version, name, wanted) =

@@ -28,7 +28,7 @@ struct World {
 }
 
 impl World {
-    /// A server with keys, an account, and things that a token can be bound to.
+    /// Creates a store with signing keys, a ServiceAccount, and objects to bind tokens to.
     async fn new() -> Self {
         let store = Store::in_memory(StoreOptions::without_attributes());
         let now = Arc::new(Mutex::new(start()));
@@ -94,10 +94,10 @@ impl World {
 
     fn ask(&self, name: &str, spec: &Value) -> Result<Value, Failure> {
         let SubresourceKind::Action(kind) = &self.action.kind else {
-            panic!("no action")
+            panic!("the subresource is not an action")
         };
         let Storage::Review(review) = &kind.storage else {
-            panic!("it is stored")
+            panic!("the kind is not a review")
         };
         let ctx = RequestContext {
             user: Arc::default(),
@@ -109,7 +109,7 @@ impl World {
             labelled: false,
         };
         let answer = review.review(ctx, json!({"spec": spec}));
-        answer.now_or_never().expect("answered at once")
+        answer.now_or_never().expect("an immediate result")
     }
 
     fn token(&self, spec: &Value) -> String {
@@ -125,7 +125,7 @@ impl World {
         };
         let user = self.accounts.authenticate(&credentials);
         user.map_err(|error| {
-            assert!(!error.0.contains(token), "a token is shown");
+            assert!(!error.0.contains(token), "the error leaks the token");
             error.0
         })
     }
@@ -230,7 +230,7 @@ async fn what_is_asked_for_badly_is_refused() {
             failure.message
         );
     }
-    // More than the keys last is not given.
+    // The lifetime is capped at `MAX_LIFETIME`, because keys are not kept for longer.
     let answer = world
         .ask("robot", &json!({"expirationSeconds": 4_294_967_296_i64}))
         .unwrap();
@@ -272,12 +272,12 @@ async fn a_token_ends_with_what_it_is_for() {
             extra.is_none_or(|key| user.extra.contains_key(key)),
             "{kind}"
         );
-        // Its namesake is somebody else.
+        // A recreated object has the same name but a different UID.
         world
             .put(plural, namespace, name, &named(name, "other"))
             .await;
         let why = world.whose(&token, &[]).unwrap_err();
-        assert!(why.ends_with("what it is bound to is gone"), "{why}");
+        assert!(why.ends_with("its bound object was deleted"), "{why}");
     }
     let token = world.token(&json!({}));
     world
@@ -289,7 +289,7 @@ async fn a_token_ends_with_what_it_is_for() {
         )
         .await;
     let why = world.whose(&token, &[]).unwrap_err();
-    assert!(why.ends_with("the account is gone"), "{why}");
+    assert!(why.ends_with("the account was deleted"), "{why}");
     world
         .change("serviceaccounts", Some("ns"), "robot", Change::Delete)
         .await;
@@ -347,7 +347,7 @@ async fn what_no_key_signed_is_refused() {
             "{forged}"
         );
     }
-    // What is no token of ours is left to others.
+    // Tokens that this server did not issue are left to the next authenticator.
     claims["iss"] = "https://elsewhere".into();
     for other in [
         format!("{}.{}.x", parts[0], encoded(&claims)),
@@ -384,18 +384,18 @@ async fn keys_follow_each_other_and_old_tokens_stay_good() {
     let head = |token: &str| token.split('.').next().unwrap().to_owned();
     assert_ne!(head(&old), head(&new));
     assert!(world.whose(&old, &[]).is_ok() && world.whose(&new, &[]).is_ok());
-    // Its last token has ended when it goes.
+    // The first key is removed after its last token has expired.
     world.pass(year + 1);
     let last = keys::settle(&standing(), *world.now.lock())
         .unwrap()
-        .expect("one goes, one comes");
+        .expect("a rotation");
     let names: Vec<_> = last["data"].as_object().unwrap().keys().cloned().collect();
     assert_eq!(names.len(), 2);
     assert!(
         !names.contains(&format!("key-{}", start().as_second())),
         "{names:?}"
     );
-    // One that is taken out ends what it signed, whatever it says.
+    // Removing a key revokes its tokens, even those that have not expired.
     let mut without = next.clone();
     without["data"]
         .as_object_mut()
@@ -409,6 +409,6 @@ async fn keys_follow_each_other_and_old_tokens_stay_good() {
         world
             .whose(&old, &[])
             .unwrap_err()
-            .ends_with("its signature is not good")
+            .ends_with("its signature is invalid")
     );
 }

@@ -1,4 +1,4 @@
-//! Signed tokens: JSON Web Tokens (RFC 7519) with the claims that Kubernetes' own have, signed by ES256.
+//! The service account token format: JSON Web Tokens (RFC 7519) with Kubernetes' claims, signed with ES256.
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD as BASE64};
 use jiff::Timestamp;
@@ -9,7 +9,7 @@ use super::{
     keys::{KeyError, Ring},
 };
 
-/// A longer text is no token of ours, in bytes.
+/// A longer bearer token is not parsed as a service account token.
 const LONGEST: usize = 16 << 10;
 
 #[derive(Serialize, Deserialize)]
@@ -18,69 +18,69 @@ struct Head {
     kid: String,
 }
 
-/// What a token says.
+/// The claims of a token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claims {
-    /// For whom it is.
+    /// The audiences.
     pub aud: Vec<String>,
-    /// Until when it is good, in seconds since 1970.
+    /// The expiration time, in Unix seconds.
     pub exp: i64,
-    /// When it was made.
+    /// The time of issue, in Unix seconds.
     pub iat: i64,
-    /// Who made it: [`ISSUER`].
+    /// The issuer, which is [`ISSUER`].
     pub iss: String,
-    /// Its own id.
+    /// The unique ID of the token.
     pub jti: String,
-    /// Whose it is.
+    /// The private `kubernetes.io` claim.
     #[serde(rename = "kubernetes.io")]
     pub about: About,
-    /// From when it is good.
+    /// The start of the validity period, in Unix seconds.
     pub nbf: i64,
     /// The user name.
     pub sub: String,
 }
 
-/// Whose it is, and to what it is bound.
+/// The `kubernetes.io` claim: the token's ServiceAccount and bound object.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct About {
-    /// Of the account, and of what it is bound to.
+    /// The namespace of the ServiceAccount, and of a bound Pod or Secret.
     pub namespace: String,
-    /// The account.
+    /// The ServiceAccount.
     pub serviceaccount: Named,
-    /// The Pod that it is bound to.
+    /// The Pod that the token is bound to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod: Option<Named>,
-    /// The Secret that it is bound to.
+    /// The Secret that the token is bound to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<Named>,
-    /// The Node that it is bound to.
+    /// The Node that the token is bound to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<Named>,
 }
 
-/// An object by name and uid.
+/// A reference to an object by name and UID.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Named {
-    /// Of the object.
+    /// The object's name.
     pub name: String,
-    /// Of the object: its namesake has another.
+    /// The object's UID, which distinguishes it from a recreated object of the same name.
     pub uid: String,
 }
 
-/// Why a token is not good.
+/// The reason why a token failed verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum TokenError {
     #[error("it is malformed")]
     Malformed,
-    #[error("its signature is not good")]
+    #[error("its signature is invalid")]
     Signature,
     #[error("it has expired")]
     Expired,
-    #[error("it is not good yet")]
+    #[error("it is not valid yet")]
     Early,
 }
 
-/// The claims of a text that says it is a token of ours. They are worth nothing before they are verified.
+/// Returns the claims of a token that names this server as its issuer. They must not be trusted until [`verify`] passes.
 pub(super) fn claimed(text: &str) -> Option<Claims> {
     let (_, rest) = text.split_once('.').filter(|_| text.len() <= LONGEST)?;
     let (claims, _) = rest.split_once('.')?;
@@ -106,7 +106,7 @@ pub(super) fn sign(ring: &Ring, claims: &Claims) -> Result<String, KeyError> {
     Ok(format!("{message}.{}", BASE64.encode(signature)))
 }
 
-/// Whether a text is a token that one of the keys signed and that is good now.
+/// Verifies a token's signature and validity period, and returns its claims.
 pub(super) fn verify(ring: &Ring, text: &str, now: Timestamp) -> Result<Claims, TokenError> {
     let (message, signature) = text.rsplit_once('.').ok_or(TokenError::Malformed)?;
     let (head, _) = message.split_once('.').ok_or(TokenError::Malformed)?;

@@ -1,4 +1,4 @@
-//! A server that answers what was recorded.
+//! An HTTP server that replays recorded cloud API responses.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -9,7 +9,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-/// Returns the folder of a cloud's recordings. Only those of moto are ours, and in the repository.
+/// Returns the folder of a cloud's recordings. Only the moto recordings are in this repository.
 fn folder(cloud: &str) -> PathBuf {
     if cloud == "moto" {
         return PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../tests/data/moto");
@@ -19,14 +19,14 @@ fn folder(cloud: &str) -> PathBuf {
     PathBuf::from(data).join("hosted").join(cloud)
 }
 
-/// A file of the recordings: mostly an exchange.
+/// Reads one recording, which is usually a request and its response.
 pub fn recorded(cloud: &str, name: &str) -> Value {
     let path = folder(cloud).join(format!("{name}.json"));
     let text = std::fs::read(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     serde_json::from_slice(&text).unwrap()
 }
 
-/// All of them, by their names.
+/// Returns all recordings of a cloud, sorted by name.
 pub fn files(cloud: &str) -> Vec<(String, Value)> {
     let entries = std::fs::read_dir(folder(cloud)).unwrap();
     let names = entries.map(|entry| entry.unwrap().path());
@@ -38,7 +38,7 @@ pub fn files(cloud: &str) -> Vec<(String, Value)> {
     files
 }
 
-/// Every object in a file, however deep.
+/// Returns every JSON object in a file, at any depth.
 pub fn objects(file: &Value) -> Vec<&Value> {
     let (mut left, mut objects) = (vec![file], Vec::new());
     while let Some(value) = left.pop() {
@@ -54,8 +54,8 @@ pub fn objects(file: &Value) -> Vec<&Value> {
     objects
 }
 
-/// Holds members of what is shown (`to`) against the cloud's own (`from`): how many there were. A cloud that has none of a name
-/// loses nothing.
+/// Asserts that each field `from` of the cloud's response equals the field `to` of the converted object, and returns the
+/// number of compared fields. A field that the response lacks is skipped.
 pub fn same(raw: &Value, shown: &Value, members: &[(&str, &str)], file: &str) -> usize {
     let there = members.iter().filter(|(from, to)| {
         let Some(value) = raw.pointer(from) else {
@@ -67,7 +67,7 @@ pub fn same(raw: &Value, shown: &Value, members: &[(&str, &str)], file: &str) ->
     there.count()
 }
 
-/// An answer.
+/// A canned HTTP response.
 #[derive(Clone)]
 pub struct Reply {
     status: u64,
@@ -92,7 +92,7 @@ impl Reply {
         }
     }
 
-    /// As on the wire: botocore puts the code of an error into the body, where EKS has it in a header.
+    /// Restores the wire format of a recording: botocore puts the error code in the body, whereas EKS sends it in a header.
     pub fn of(recording: &Value) -> Self {
         let status = recording["status"].as_u64().unwrap();
         let mut body = recording["body"].clone();
@@ -123,7 +123,7 @@ impl Reply {
     }
 }
 
-/// A request as it came.
+/// A request that the server received.
 #[derive(Clone, Debug)]
 pub struct Asked {
     pub head: String,
@@ -136,7 +136,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Answers by `METHOD target`; what is not listed is a 404 without a code.
+    /// Starts a server that looks up replies by `METHOD target`. Other requests get a 404 without an error code.
     pub async fn start(replies: Vec<(String, Reply)>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
@@ -144,14 +144,14 @@ impl Server {
         let heard = log.clone();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                // A client that went away is no matter of the test.
+                // A client that disconnects early does not fail the test.
                 let _ = answer(stream, &replies, &heard).await;
             }
         });
         Self { url, log }
     }
 
-    /// How often this was asked.
+    /// Returns how often `METHOD target` was requested.
     pub fn count(&self, what: &str) -> usize {
         let start = format!("{what} HTTP/1.1");
         let log = self.log.lock();
@@ -160,7 +160,7 @@ impl Server {
             .count()
     }
 
-    /// The last request of this kind.
+    /// Returns the last request for `METHOD target`.
     pub fn last(&self, what: &str) -> Asked {
         let start = format!("{what} HTTP/1.1");
         let log = self.log.lock();
@@ -169,7 +169,7 @@ impl Server {
             .rev()
             .find(|asked| asked.head.starts_with(&start));
         found
-            .unwrap_or_else(|| panic!("{what} was not asked"))
+            .unwrap_or_else(|| panic!("{what} was not requested"))
             .clone()
     }
 }
