@@ -1,5 +1,5 @@
-//! Labels and selectable fields of stored objects, read without building the whole object: this runs over every object
-//! when a store is opened.
+//! Extracts labels and selectable fields from stored JSON without parsing it into a tree. This runs on every object when the
+//! store opens.
 
 use std::{borrow::Cow, collections::HashMap, fmt, sync::Arc};
 
@@ -12,7 +12,7 @@ use serde::{
 
 type Field = (Box<str>, Box<str>);
 
-/// Reads the attributes of objects of these kinds. Objects of other kinds have labels alone.
+/// Returns the attribute extractor for these kinds. For other kinds it extracts only labels.
 pub fn attributes_of(kinds: &[Kind]) -> AttributesOf {
     let fields = kinds
         .iter()
@@ -69,11 +69,11 @@ struct Found<'p> {
     paths: &'p [&'p str],
     labels: Vec<Field>,
     fields: Vec<Field>,
-    /// The rest of the text has nothing to add and was left unread, which the reader takes for an error.
+    /// Whether parsing stopped early because nothing more was needed. The deserializer reports that as an error.
     is_all: bool,
 }
 
-/// One struct of the object, under a dotted prefix.
+/// Visits the JSON value at the dotted path `prefix`.
 struct Level<'f, 'p> {
     found: &'f mut Found<'p>,
     prefix: String,
@@ -88,7 +88,7 @@ impl<'de> DeserializeSeed<'de> for Level<'_, '_> {
 }
 
 impl Level<'_, '_> {
-    /// A scalar where a selectable field is.
+    /// Records a scalar if its path is a selectable field.
     fn keep(self, value: &str) {
         if self.found.paths.contains(&self.prefix.as_str()) {
             self.found.fields.push((self.prefix.into(), value.into()));
@@ -222,8 +222,8 @@ mod tests {
     }
 
     proptest! {
-        /// What is read from the bytes is what the server took from the object; and bytes that break off have nothing,
-        /// unless all that is wanted came before.
+        /// The attributes read from the bytes equal those that the API server took from the object. Truncated bytes yield no
+        /// attributes, unless everything needed precedes the cut.
         #[test]
         fn reading_agrees_with_the_server(text in "[a-z]{0,4}|\\PC{0,3}", on in any::<bool>(), n in any::<i64>(), cut in 0_usize..400) {
             let object = json!({

@@ -1,20 +1,20 @@
-//! Columns of tables.
+//! Constructors for the table columns of `kubectl get`.
 
 use evenkeel_api::kind::{Cell, Column};
 use jiff::Timestamp;
 use serde_json::Value;
 
-/// What the reference server says of the age column.
+/// kube-apiserver's description of the Age column.
 pub const CREATED: &str = "CreationTimestamp is a timestamp representing the server time when this object was created. It is not guaranteed to be set in happens-before order across separate operations. Clients may not set this value. It is represented in RFC3339 form and is in UTC.\n\nPopulated by the system. Read-only. Null for lists. More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#metadata";
-/// What the reference server says of the containers column.
+/// kube-apiserver's description of the Containers column.
 pub const CONTAINERS: &str = "Names of each container in the template.";
-/// What the reference server says of the images column.
+/// kube-apiserver's description of the Images column.
 pub const IMAGES: &str = "Images referenced by each container in the template.";
 
-/// Computes a cell.
+/// Computes a cell from the object and the current time.
 pub type Print = fn(&Value, Timestamp) -> Value;
 
-/// A column that is always shown.
+/// Returns a column that is always shown (priority 0).
 pub fn shown(
     name: &'static str,
     type_: &'static str,
@@ -31,7 +31,7 @@ pub fn shown(
     }
 }
 
-/// A column of `-o wide`.
+/// Returns a column that only `-o wide` shows.
 pub fn wide(
     name: &'static str,
     type_: &'static str,
@@ -44,7 +44,7 @@ pub fn wide(
     }
 }
 
-/// The age column of a built-in kind.
+/// Returns the Age column of a built-in kind.
 pub fn age() -> Column {
     Column {
         name: "Age".into(),
@@ -56,14 +56,14 @@ pub fn age() -> Column {
     }
 }
 
-/// The one column of kinds without a printer of their own.
+/// Returns the only column of kinds for which kube-apiserver has no printer.
 pub fn created_at() -> Column {
     shown("Created At", "date", CREATED, |object, _| {
         crate::json::text(object, "/metadata/creationTimestamp").into()
     })
 }
 
-/// A column of a custom resource: `path` is what the reference calls it, `pointer` where it is.
+/// Returns a column with an explicit priority and cell source, like a CRD's additional printer column.
 pub fn custom(
     name: &'static str,
     type_: &'static str,

@@ -1,5 +1,5 @@
-//! What is wrong with an object, and where. A place is written out only when something is wrong there, so that walking
-//! through a good object allocates nothing.
+//! Field paths and validation errors, like apimachinery's `field.Path` and `field.ErrorList`. A path is formatted only when an
+//! error is reported, so building paths for a valid object allocates nothing.
 
 use std::fmt;
 
@@ -9,10 +9,10 @@ use serde_json::Value;
 
 use crate::json::{list, word};
 
-/// A place in an object, below the place that holds it.
+/// The path of a field in an object, as a linked list that borrows its parent.
 #[derive(Clone, Copy, Debug)]
 pub enum Place<'a> {
-    /// Where a walk begins; a field of the object itself, or a dotted path.
+    /// The start of a path: a top-level field or a dotted path.
     Root(&'a str),
     /// `.name`; the name may be a dotted path.
     Field(&'a Place<'a>, &'a str),
@@ -23,17 +23,17 @@ pub enum Place<'a> {
 }
 
 impl Place<'_> {
-    /// A field of what is here.
+    /// Returns the path of a child field.
     pub const fn field<'b>(&'b self, name: &'b str) -> Place<'b> {
         Place::Field(self, name)
     }
 
-    /// An element of the list that is here.
+    /// Returns the path of a list element.
     pub const fn index(&self, index: usize) -> Place<'_> {
         Place::Index(self, index)
     }
 
-    /// An entry of the map that is here.
+    /// Returns the path of a map entry.
     pub const fn key<'b>(&'b self, key: &'b str) -> Place<'b> {
         Place::Key(self, key)
     }
@@ -50,17 +50,17 @@ impl fmt::Display for Place<'_> {
     }
 }
 
-/// Calls `check` with each element of a list and its place.
+/// Calls `check` with each element of a list and its path.
 pub fn each<'v>(of: &'v Value, at: Place<'_>, mut check: impl FnMut(&'v Value, Place<'_>)) {
     for (index, item) in list(of).iter().enumerate() {
         check(item, at.index(index));
     }
 }
 
-/// What was found to be wrong, in the words of the reference server.
+/// A list of field errors, worded as kube-apiserver words them.
 #[derive(Debug, Default)]
 pub struct Faults {
-    /// As many as a refusal names: some rules find a fault for every pair of elements, or name all others in each.
+    /// Capped at the size that a Status reports, because some checks produce output that is quadratic in the input.
     kept: Vec<FieldError>,
     bytes: usize,
     count: usize,
@@ -75,12 +75,12 @@ impl Faults {
         }
     }
 
-    /// What was found.
+    /// Returns the retained errors.
     pub fn found(self) -> Vec<FieldError> {
         self.kept
     }
 
-    /// How many were found so far.
+    /// Returns the number of errors so far, including those over the cap.
     pub fn count(&self) -> usize {
         self.count
     }
@@ -94,7 +94,7 @@ impl Faults {
         self.push(error);
     }
 
-    /// An invalid value that is shown as this text and not as its JSON: the reference server prints types of its own.
+    /// Adds an Invalid error that prints `shown` instead of the value's JSON, as kube-apiserver does for its Go types.
     pub fn invalid_as(&mut self, at: Place<'_>, shown: &str, why: &str) {
         let mut error = FieldError::invalid(at.to_string(), &Value::Null, why);
         error.message = format!("Invalid value: {shown}");
@@ -104,7 +104,7 @@ impl Faults {
         self.push(error);
     }
 
-    /// An invalid label selector, in the order of its fields.
+    /// Adds an Invalid error for a label selector, printing `matchLabels` before `matchExpressions`.
     pub fn invalid_selector(&mut self, at: Place<'_>, selector: &Value, why: &str) {
         let parts = ["matchLabels", "matchExpressions"].map(|part| (part, &selector[part]));
         let parts = parts.iter().filter(|(_, value)| !value.is_null());
@@ -113,7 +113,7 @@ impl Faults {
         self.invalid_as(at, &shown, why);
     }
 
-    /// An invalid value that is not shown at all.
+    /// Adds an Invalid error that omits the value.
     pub fn wrong(&mut self, at: Place<'_>, why: &str) {
         let mut error = FieldError::invalid(at.to_string(), &Value::Null, why);
         error.message = format!("Invalid value: {why}");
@@ -125,7 +125,7 @@ impl Faults {
         self.push(error);
     }
 
-    /// The same for a value that is not one of the known ones.
+    /// Adds an Unsupported error that prints `shown` verbatim as the value.
     pub fn not_supported_as(&mut self, at: Place<'_>, shown: &str, known: &[&str]) {
         let mut error = FieldError::not_supported(at.to_string(), &Value::Null, known);
         error.message = error.message.replacen("null", shown, 1);
@@ -141,7 +141,7 @@ impl Faults {
         self.push(error);
     }
 
-    /// The same for a value of a type of the reference server's own.
+    /// Adds a Duplicate error that prints `shown` verbatim as the value.
     pub fn duplicate_as(&mut self, at: Place<'_>, shown: &str) {
         let mut error = FieldError::duplicate(at.to_string(), &Value::Null);
         error.message = format!("Duplicate value: {shown}");
@@ -153,7 +153,7 @@ impl Faults {
         self.push(error);
     }
 
-    /// The same with what would have been found.
+    /// Adds a NotFound error with a detail message.
     pub fn not_found_as(&mut self, at: Place<'_>, value: impl Into<Value>, why: &str) {
         let mut error = FieldError::not_found(at.to_string(), &value.into());
         error.message = format!("{}: {why}", error.message);
@@ -170,9 +170,9 @@ impl Faults {
     }
 }
 
-/// Rules that many fields share.
+/// Checks that many fields share.
 impl Faults {
-    /// One fault for each thing that is wrong with a text.
+    /// Adds one Invalid error for each message of a name validator.
     pub fn spelling(&mut self, at: Place<'_>, text: &str, wrong: Vec<String>) {
         for why in wrong {
             self.invalid(at, text, &why);
@@ -191,7 +191,7 @@ impl Faults {
         self.spelling(at, name, names::qualified_name(name));
     }
 
-    /// These fields are there and not empty.
+    /// Requires each of `fields` to be a non-empty string or list.
     pub fn needed(&mut self, object: &Value, at: Place<'_>, fields: &[&str]) {
         for field in fields {
             let value = &object[*field];
@@ -201,7 +201,7 @@ impl Faults {
         }
     }
 
-    /// A number that is there is not negative.
+    /// Rejects a negative number. An absent value passes.
     pub fn not_negative(&mut self, at: Place<'_>, value: &Value) {
         if value.as_i64().is_some_and(|value| value < 0) {
             let why = "must be greater than or equal to 0";
@@ -209,21 +209,21 @@ impl Faults {
         }
     }
 
-    /// The same for several fields of a struct.
+    /// Rejects a negative number in any of `fields`.
     pub fn none_negative(&mut self, object: &Value, at: Place<'_>, fields: &[&str]) {
         for field in fields {
             self.not_negative(at.field(field), &object[*field]);
         }
     }
 
-    /// A word that is there is one of the known ones.
+    /// Rejects a string that is not in `known`. An absent value passes.
     pub fn one_of(&mut self, at: Place<'_>, value: &Value, known: &[&str]) {
         if value.as_str().is_some_and(|word| !known.contains(&word)) {
             self.not_supported(at, value.clone(), known);
         }
     }
 
-    /// A word that has to be there, and is one of the known ones.
+    /// Requires a string that is in `known`.
     pub fn word_of(&mut self, at: Place<'_>, value: &Value, known: &[&str]) {
         if word(value).is_empty() {
             self.required(at, "");
@@ -232,7 +232,7 @@ impl Faults {
         }
     }
 
-    /// A number that is there is in a range.
+    /// Rejects a number outside the inclusive range. An absent value passes.
     pub fn within(&mut self, at: Place<'_>, value: &Value, least: i64, most: i64) {
         if let Some(number) = value.as_i64()
             && !(least..=most).contains(&number)
@@ -242,7 +242,7 @@ impl Faults {
         }
     }
 
-    /// The number or the name of a port. An absent one is 0.
+    /// Validates a port number or name. An absent port counts as 0.
     pub fn port(&mut self, at: Place<'_>, port: &Value) {
         match port.as_str() {
             Some(name) => self.port_name(at, name),
@@ -254,7 +254,7 @@ impl Faults {
         self.spelling(at, name, names::port_name(name));
     }
 
-    /// The name of a program or a format: a domain, a slash, and a path (`acme.io/foo`).
+    /// Validates a domain-prefixed path such as `acme.io/foo`.
     pub fn domain_path(&mut self, at: Place<'_>, text: &str) {
         if text.is_empty() {
             self.required(at, "");
@@ -278,7 +278,7 @@ impl Faults {
         }
     }
 
-    /// Labels, all of whose faults are at one place.
+    /// Validates label keys and values. All errors are reported at the path of the map.
     pub fn labels(&mut self, at: Place<'_>, labels: &Value) {
         for (key, value) in labels.as_object().into_iter().flatten() {
             let value = word(value);
@@ -287,7 +287,7 @@ impl Faults {
         }
     }
 
-    /// A label selector.
+    /// Validates a label selector.
     pub fn selector(&mut self, at: Place<'_>, selector: &Value) {
         self.labels(at.field("matchLabels"), &selector["matchLabels"]);
         let expressions = at.field("matchExpressions");

@@ -1,12 +1,12 @@
-//! Reading and filling in JSON objects, whatever is really there.
+//! Accessors and defaulting helpers for untyped JSON objects. They tolerate missing fields and values of the wrong type.
 
 use evenkeel_shared::quantity::Quantity;
 use serde::Deserialize as _;
 use serde_json::{Map, Value};
 
-/// What is at a pointer; `null` when nothing is.
+/// Returns the value at a JSON pointer, or `null`.
 pub fn at<'a>(object: &'a Value, pointer: &str) -> &'a Value {
-    // The library copies every step twice, for escapes that hardly any pointer has.
+    // `Value::pointer` copies each segment twice to unescape it, which few pointers need.
     let found = match pointer.strip_prefix('/') {
         Some(steps) if !steps.contains('~') => {
             steps
@@ -21,24 +21,24 @@ pub fn at<'a>(object: &'a Value, pointer: &str) -> &'a Value {
     found.unwrap_or(&Value::Null)
 }
 
-/// What is at the end of some fields, to be changed.
+/// Returns a mutable reference to the value at a path of field names.
 pub fn within<'a>(object: &'a mut Value, fields: &[&str]) -> Option<&'a mut Value> {
     fields
         .iter()
         .try_fold(object, |value, field| value.get_mut(field))
 }
 
-/// The text at a pointer; empty when there is none.
+/// Returns the string at a pointer, or an empty string.
 pub fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
     at(object, pointer).as_str().unwrap_or_default()
 }
 
-/// The number at a pointer; 0 when there is none.
+/// Returns the integer at a pointer, or 0.
 pub fn number(object: &Value, pointer: &str) -> i64 {
     at(object, pointer).as_i64().unwrap_or_default()
 }
 
-/// The list at a pointer; empty when there is none.
+/// Returns the list at a pointer, or an empty list.
 pub fn items<'a>(object: &'a Value, pointer: &str) -> &'a [Value] {
     at(object, pointer)
         .as_array()
@@ -46,22 +46,22 @@ pub fn items<'a>(object: &'a Value, pointer: &str) -> &'a [Value] {
         .unwrap_or_default()
 }
 
-/// A value as a text; empty when it is none.
+/// Returns the value as a string, or an empty string.
 pub fn word(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// A value as a quantity, if it is one.
+/// Parses the value as a quantity.
 pub fn quantity(value: &Value) -> Option<Quantity> {
     Option::deserialize(value).ok()?
 }
 
-/// A value as a list; empty when it is none.
+/// Returns the value as a list, or an empty list.
 pub fn list(value: &Value) -> &[Value] {
     value.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
-/// The pairs of the map of texts at a pointer, in the order of their keys.
+/// Returns the entries of the string map at a pointer, sorted by key.
 pub fn pairs<'a>(object: &'a Value, pointer: &str) -> Vec<(&'a str, &'a str)> {
     at(object, pointer)
         .as_object()
@@ -73,19 +73,19 @@ pub fn pairs<'a>(object: &'a Value, pointer: &str) -> Vec<(&'a str, &'a str)> {
         .unwrap_or_default()
 }
 
-/// The condition of this type in `status.conditions`.
+/// Returns the condition of this type in `status.conditions`.
 pub fn condition<'a>(object: &'a Value, type_: &str) -> Option<&'a Value> {
     items(object, "/status/conditions")
         .iter()
         .find(|condition| text(condition, "/type") == type_)
 }
 
-/// Whether the condition of this type is True.
+/// Returns whether the condition of this type is True.
 pub fn is_true(object: &Value, type_: &str) -> bool {
     condition(object, type_).is_some_and(|condition| text(condition, "/status") == "True")
 }
 
-/// Fills in a field that is absent or null.
+/// Sets a field to a default if it is absent or null.
 pub fn fill(object: &mut Value, field: &str, value: impl Into<Value>) {
     if let Some(fields) = object.as_object_mut()
         && fields.get(field).is_none_or(Value::is_null)
@@ -94,13 +94,13 @@ pub fn fill(object: &mut Value, field: &str, value: impl Into<Value>) {
     }
 }
 
-/// The struct in a field, put there when it is absent or null. `None`: something else is there.
+/// Returns the object in a field, creating it if the field is absent or null. Returns `None` if the field has another type.
 pub fn child<'a>(object: &'a mut Value, field: &str) -> Option<&'a mut Value> {
     fill(object, field, Map::new());
     object.get_mut(field).filter(|child| child.is_object())
 }
 
-/// The elements of a list field that are structs.
+/// Iterates mutably over the elements of a list field that are objects.
 pub fn each<'a>(object: &'a mut Value, field: &str) -> impl Iterator<Item = &'a mut Value> {
     object
         .get_mut(field)
@@ -110,14 +110,13 @@ pub fn each<'a>(object: &'a mut Value, field: &str) -> impl Iterator<Item = &'a 
         .filter(|item| item.is_object())
 }
 
-/// Drops a field.
 pub fn drop_field(object: &mut Value, field: &str) {
     if let Some(fields) = object.as_object_mut() {
         fields.remove(field);
     }
 }
 
-/// Puts a field back to what it was.
+/// Copies a field from `old` to `new`, or removes it from `new` if `old` lacks it.
 pub fn keep(new: &mut Value, old: &Value, field: &str) {
     let Some(fields) = new.as_object_mut() else {
         return;
@@ -132,8 +131,8 @@ pub fn keep(new: &mut Value, old: &Value, field: &str) {
     }
 }
 
-/// Drops what the reference server's typed objects do not tell from absent: nulls, and empty lists in structs. The
-/// status stays as its writer put it.
+/// Removes null and empty-list fields, which kube-apiserver's Go types do not distinguish from absent ones. The status is
+/// left as written.
 pub fn drop_nothing(object: &mut Value) {
     for (name, value) in object.as_object_mut().into_iter().flatten() {
         if name != "status" {
@@ -160,7 +159,7 @@ fn drop_within(value: &mut Value) {
     }
 }
 
-/// Names the first fields in which two values differ, for an error about an immutable value.
+/// Lists the first ten fields in which two values differ, for an error about an immutable value.
 pub fn changed_fields(old: &Value, new: &Value) -> String {
     fn collect(path: &str, old: &Value, new: &Value, paths: &mut Vec<String>) {
         match (old, new) {

@@ -1,15 +1,15 @@
-//! What the control plane serves: Kubernetes' own kinds, most of them as templates, and the kinds of the fleet.
+//! The resource kinds that the control plane serves: Kubernetes' built-in kinds (most are stored only as resource templates for
+//! propagation) and the multi-cluster kinds of Karmada and Evenkeel.
 //!
-//! A file per API group; each answers a list of [`Kind`]s with their columns, defaults and rules. Nothing here stores,
-//! waits or reads a clock.
+//! Each API group has a module that returns its [`Kind`]s with their table columns, defaults and validation. No module here
+//! reads a clock, and only the pod `binding` and `eviction` subresources do I/O, through the loopback client.
 //!
-//! - [`json`], [`print`], [`column`]: reading objects, printing cells
-//! - [`field_errors`], [`builtin::address`], [`builtin::load_balancer`], [`builtin::conditions`], [`validation`], [`builtin::certificates::signer`], [`internal`]: what is wrong and where, rules that several
-//!   kinds share
-//! - [`builtin::warnings`]: what is unwise
-//! - [`builtin::pod_spec`]: pod templates
-//! - [`schema`]: what patches and applies go by
-//! - [`attributes`]: labels and selectable fields of stored objects, fast
+//! - `builtin`: Kubernetes' kinds, with kube-apiserver's defaults, validation messages and warnings
+//! - [`fleet`](mod@fleet): Karmada's and Evenkeel's kinds
+//! - `field_errors`, `validation`: field paths, error lists, and checks that several kinds share
+//! - `json`, `print`, `column`: JSON accessors, and the cells and columns of `kubectl get`
+//! - [`schema`]: merge schemas for strategic merge patch and server-side apply
+//! - [`attributes`](mod@attributes): fast extraction of labels and selectable fields from stored objects
 
 pub mod attributes;
 mod builtin;
@@ -31,7 +31,7 @@ use evenkeel_api::{
 use evenkeel_store::AttributesOf;
 pub use fleet::{explanation::kinds as explanations, inventory::decisions, kinds as fleet};
 
-/// A kind with what is known of its message.
+/// Attaches the protobuf decoder and the merge schema to a built-in kind.
 fn typed(kind: Kind) -> Kind {
     let message = Decoder::of(&kind.api_version(), kind.kind);
     Kind {
@@ -41,7 +41,7 @@ fn typed(kind: Kind) -> Kind {
     }
 }
 
-/// ServiceAccount, with the part that makes its tokens.
+/// Returns the ServiceAccount kind with `tokens` as its TokenRequest subresource.
 pub fn service_accounts(tokens: Subresource) -> Kind {
     typed(Kind {
         subresources: vec![tokens],
@@ -49,18 +49,18 @@ pub fn service_accounts(tokens: Subresource) -> Kind {
     })
 }
 
-/// The OpenAPI schemas of Kubernetes' own kinds.
+/// Returns the OpenAPI schemas of the built-in kinds.
 pub fn definitions() -> Definitions {
     Definitions::of_program(include_bytes!(concat!(env!("OUT_DIR"), "/openapi.txt.gz")))
 }
 
-/// How attributes are read when a store is opened that holds these kinds.
+/// Returns the function with which the store extracts labels and selectable fields from objects of these kinds.
 pub fn attributes() -> AttributesOf {
     let kinds = kubernetes().into_iter().chain(fleet()).collect::<Vec<_>>();
     attributes::attributes_of(&kinds)
 }
 
-/// A stored kind of Kubernetes' own: no generation unless it is said.
+/// Returns a built-in kind with an Age column and, by default, no `metadata.generation`.
 fn builtin(
     group: &'static str,
     version: &'static str,
@@ -76,7 +76,7 @@ fn builtin(
     }
 }
 
-/// The status subresource.
+/// Returns the status subresource.
 fn status() -> Subresource {
     Subresource {
         name: "status",

@@ -1,16 +1,16 @@
-//! Cells of tables, as `kubectl get` shows them.
+//! Formats table cells as `kubectl get` shows them.
 
 use jiff::Timestamp;
 use serde_json::Value;
 
 use crate::json::{at, items, pairs, text};
 
-/// What stands in a cell that has nothing to say.
+/// The placeholder for an empty cell.
 pub const NONE: &str = "<none>";
-/// What stands for a time that is not known.
+/// The placeholder for an unknown value.
 pub const UNKNOWN: &str = "<unknown>";
 
-/// `3s`, `2m5s`, `4d3h`, `2y12d`: shorter the longer it is. Negative ones are `<invalid>`, save for clock jitter.
+/// Formats a duration like kubectl: `3s`, `2m5s`, `4d3h`, `2y12d`. Below -1 s (allowed for clock skew) it is `<invalid>`.
 pub fn duration(seconds: i64) -> String {
     let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86400);
     let pair = |a: i64, a_unit: &str, b: i64, b_unit: &str| {
@@ -35,7 +35,7 @@ pub fn duration(seconds: i64) -> String {
     }
 }
 
-/// The time that passed since the moment at a pointer; `<unknown>` when there is none.
+/// Formats the time since the timestamp at a pointer, or `<unknown>` if there is none.
 pub fn since(object: &Value, pointer: &str, now: Timestamp) -> String {
     moment(object, pointer).map_or_else(
         || UNKNOWN.into(),
@@ -43,17 +43,17 @@ pub fn since(object: &Value, pointer: &str, now: Timestamp) -> String {
     )
 }
 
-/// The moment at a pointer.
+/// Parses the timestamp at a pointer.
 pub fn moment(object: &Value, pointer: &str) -> Option<Timestamp> {
     text(object, pointer).parse().ok()
 }
 
-/// A text, or what stands for an empty one.
+/// Returns `text`, or the placeholder `empty` if it is empty.
 pub fn or<'a>(text: &'a str, empty: &'a str) -> &'a str {
     if text.is_empty() { empty } else { text }
 }
 
-/// `a=b,c=d`, or `<none>`.
+/// Formats a label map as `a=b,c=d`, or `<none>`.
 pub fn labels(object: &Value, pointer: &str) -> String {
     let labels = pairs(object, pointer)
         .iter()
@@ -63,7 +63,7 @@ pub fn labels(object: &Value, pointer: &str) -> String {
     or(&labels, NONE).to_owned()
 }
 
-/// A label selector in an object, in its text form, or `<none>`.
+/// Formats the label selector at a pointer in selector syntax, or `<none>`.
 pub fn selector(object: &Value, pointer: &str) -> String {
     let mut parts = pairs(object, &format!("{pointer}/matchLabels"))
         .iter()
@@ -86,12 +86,12 @@ pub fn selector(object: &Value, pointer: &str) -> String {
     or(&parts.join(","), NONE).to_owned()
 }
 
-/// The texts of a list.
+/// Returns the strings in a list.
 pub fn texts(items: &[Value]) -> Vec<&str> {
     items.iter().filter_map(Value::as_str).collect()
 }
 
-/// The values of one field of the structs of a list, joined by commas.
+/// Joins the value at the pointer `field` of each list element with commas.
 pub fn column(list: &[Value], field: &str) -> String {
     list.iter()
         .map(|item| text(item, field))
@@ -99,7 +99,7 @@ pub fn column(list: &[Value], field: &str) -> String {
         .join(",")
 }
 
-/// A number or a text as it is, or what stands for an absent one.
+/// Formats the number or string at a pointer, or returns the placeholder `absent`.
 pub fn scalar(object: &Value, pointer: &str, absent: &str) -> String {
     match at(object, pointer) {
         Value::String(text) => text.clone(),
@@ -108,7 +108,7 @@ pub fn scalar(object: &Value, pointer: &str, absent: &str) -> String {
     }
 }
 
-/// `RWO,ROX`.
+/// Abbreviates access modes: `RWO,ROX`.
 pub fn access_modes(modes: &[Value]) -> String {
     let all = [
         ("ReadWriteOnce", "RWO"),

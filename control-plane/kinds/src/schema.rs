@@ -1,4 +1,4 @@
-//! The merge schemas of Kubernetes' own kinds, which are part of the program.
+//! The embedded merge schemas of the built-in kinds, for strategic merge patch and server-side apply.
 
 use std::sync::OnceLock;
 
@@ -10,12 +10,12 @@ use evenkeel_api::{
 /// The merge-relevant part of the OpenAPI document of Kubernetes 1.36: types, list types and keys, defaults.
 static BYTES: &[u8] = include_bytes!("merge-schema.json.gz");
 
-/// The schema of a kind; `None` when the document does not have it.
+/// Returns the schema of a kind, or `None` if the document lacks it.
 pub fn of(kind: &Kind) -> Option<TypeRef> {
     named(&kind.api_version(), kind.kind)
 }
 
-/// The same by `group/version` and kind.
+/// Returns the schema for a `group/version` and a kind name.
 pub fn named(api_version: &str, kind: &str) -> Option<TypeRef> {
     static SCHEMAS: OnceLock<Option<Schemas>> = OnceLock::new();
     SCHEMAS

@@ -1,4 +1,4 @@
-//! Rules that several kinds share.
+//! Validation that several kinds share: immutable fields, and integer-or-percentage values.
 
 use evenkeel_shared::field::FieldError;
 use serde_json::Value;
@@ -12,7 +12,7 @@ fn pointer(path: &str) -> String {
     format!("/{}", path.replace('.', "/"))
 }
 
-/// These fields may not change.
+/// Returns an error for each of the dotted `paths` whose value changed.
 pub fn immutable(new: &Value, old: &Value, paths: &[&str]) -> Vec<FieldError> {
     let mut faults = Faults::default();
     for path in paths {
@@ -30,14 +30,14 @@ pub fn immutable(new: &Value, old: &Value, paths: &[&str]) -> Vec<FieldError> {
     faults.found()
 }
 
-/// The number of a percentage: digits and a percent sign.
+/// Parses a percentage: digits followed by `%`.
 fn percent(text: &str) -> Option<u64> {
     let digits = text.strip_suffix('%')?;
     let is_number = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
     is_number.then(|| digits.parse().unwrap_or(u64::MAX))
 }
 
-/// Whether a count or a percentage means nothing.
+/// Returns whether an integer or percentage is zero. An unparsable string counts as zero.
 pub fn is_none(value: &Value) -> bool {
     let number = |text: &str| percent(text).or_else(|| text.parse().ok());
     value.as_i64() == Some(0)
@@ -46,7 +46,7 @@ pub fn is_none(value: &Value) -> bool {
             .is_some_and(|text| number(text).unwrap_or_default() == 0)
 }
 
-/// A count, or a percentage.
+/// Requires a non-negative integer or a percentage.
 pub fn number_or_percent(value: &Value, at: Place<'_>, faults: &mut Faults) {
     if value.as_str().is_some_and(|text| percent(text).is_none()) {
         let why = "a valid percent string must be a numeric string followed by an ending '%' (e.g. '1%',  or '93%', regex used for validation is '[0-9]+%')";
@@ -56,7 +56,7 @@ pub fn number_or_percent(value: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// A percentage of something that is there.
+/// Rejects a percentage above 100%.
 pub fn not_more_than_all(value: &Value, at: Place<'_>, faults: &mut Faults) {
     let percent = value.as_str().and_then(percent);
     if percent.is_some_and(|percent| percent > 100) {
@@ -64,7 +64,7 @@ pub fn not_more_than_all(value: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// Once `immutable` is set, it stays, and so do these fields.
+/// Rejects changes to `fields`, and to `immutable` itself, once `immutable` is true (ConfigMap and Secret).
 pub fn frozen(new: &Value, old: &Value, fields: &[&str]) -> Vec<FieldError> {
     if old["immutable"] != true {
         return Vec::new();

@@ -1,11 +1,11 @@
-//! Addresses and ranges of addresses, spelled so that every program reads the same ones.
+//! Strict IP address and CIDR validation, which rejects spellings that different programs parse differently.
 
 use std::net::IpAddr;
 
 use crate::field_errors::{Faults, Place};
 
 impl Faults {
-    /// An address.
+    /// Validates an IP address.
     pub fn address(&mut self, at: Place<'_>, text: &str) {
         match text.parse::<IpAddr>() {
             Ok(IpAddr::V6(address)) if address.to_ipv4_mapped().is_some() => {
@@ -22,7 +22,7 @@ impl Faults {
         }
     }
 
-    /// An address that others may send to.
+    /// Rejects addresses that cannot be an endpoint: unspecified, loopback, link-local and link-local multicast.
     pub fn reachable(&mut self, at: Place<'_>, text: &str) {
         let Ok(address) = text.parse::<IpAddr>() else {
             return;
@@ -59,7 +59,7 @@ impl Faults {
         }
     }
 
-    /// A range of addresses.
+    /// Validates a CIDR.
     pub fn address_range(&mut self, at: Place<'_>, text: &str) {
         let strict = range_of(text);
         match strict.or_else(|| range_of(&without_zeros(text))) {
@@ -82,18 +82,18 @@ impl Faults {
     }
 }
 
-/// An address, though not every program may read it alike.
+/// Parses an IP address, allowing leading zeros.
 fn loosely(text: &str) -> Option<IpAddr> {
     let strictly = text.parse::<IpAddr>();
     strictly.or_else(|_| without_zeros(text).parse()).ok()
 }
 
-/// Whether a text is an address, however it is spelled.
+/// Returns whether `text` is an IP address, allowing leading zeros.
 pub fn is_address(text: &str) -> bool {
     loosely(text).is_some()
 }
 
-/// Says how an address is usually spelled, where it is spelled otherwise.
+/// Returns a warning if an IP address is not in canonical form.
 pub fn unusual(at: Place<'_>, text: &str) -> Option<String> {
     match (text.parse::<IpAddr>(), loosely(text)?) {
         (Ok(IpAddr::V4(_)), _) => None,
@@ -114,7 +114,7 @@ pub fn unusual(at: Place<'_>, text: &str) -> Option<String> {
     }
 }
 
-/// The same for a range of addresses.
+/// Returns a warning if an IPv6 CIDR is not in canonical form.
 pub fn unusual_range(at: Place<'_>, text: &str) -> Option<String> {
     let (address, length) = range_of(text)?;
     let usual = format!("{address}/{length}");
@@ -123,7 +123,7 @@ pub fn unusual_range(at: Place<'_>, text: &str) -> Option<String> {
     })
 }
 
-/// An IPv4 address or a range without the zeros that some read as the sign of octal numbers.
+/// Strips the leading zeros, which some parsers read as octal, from an IPv4 address and from a prefix length.
 fn without_zeros(text: &str) -> String {
     let (address, length) = match text.split_once('/') {
         Some((address, length)) => (address, Some(length)),
@@ -144,7 +144,7 @@ fn without_zeros(text: &str) -> String {
     }
 }
 
-/// The address and the prefix length of a range.
+/// Parses a CIDR into its address and prefix length.
 pub fn range_of(text: &str) -> Option<(IpAddr, u32)> {
     let (address, length) = text.split_once('/')?;
     let address = address.parse::<IpAddr>().ok()?;
@@ -164,7 +164,7 @@ fn bits(address: IpAddr) -> u128 {
     }
 }
 
-/// The bits of an address within a prefix length, the others 0.
+/// Returns the address with all bits beyond the prefix length cleared.
 pub fn masked(address: IpAddr, length: u32) -> u128 {
     let beyond = width(address) - length;
     bits(address)

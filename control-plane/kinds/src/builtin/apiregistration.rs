@@ -1,4 +1,4 @@
-//! `apiregistration.k8s.io/v1`: APIService, as a template. No other server is asked from here.
+//! `apiregistration.k8s.io/v1`: APIService, as a resource template. The control plane does not proxy to aggregated servers.
 
 use std::sync::Arc;
 
@@ -14,7 +14,6 @@ use crate::{
     status,
 };
 
-/// APIService.
 pub fn kinds() -> Vec<Kind> {
     vec![Kind {
         categories: &["api-extensions"],

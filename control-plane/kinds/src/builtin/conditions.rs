@@ -1,4 +1,4 @@
-//! Conditions as the newer kinds want them: each once, whole, and with a reason that programs can read.
+//! Validates lists of `metav1.Condition`: unique types, required fields and machine-readable reasons.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,6 @@ use crate::{
 
 const REASON: &str = "a condition reason must start with alphabetic character, optionally followed by a string of alphanumeric characters or '_,:', and must end with an alphanumeric character or '_' (e.g. 'my_name',  or 'MY_NAME',  or 'MyName',  or 'ReasonA,ReasonB',  or 'ReasonA:ReasonB', regex used for validation is '[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?')";
 
-/// Finds what is wrong with a list of conditions.
 pub fn conditions(conditions: &Value, at: Place<'_>, faults: &mut Faults) {
     let mut types = BTreeSet::new();
     each(conditions, at, |condition, at| {

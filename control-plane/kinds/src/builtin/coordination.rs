@@ -1,4 +1,4 @@
-//! `coordination.k8s.io/v1`: Lease. The renewals of members' leases are volatile.
+//! `coordination.k8s.io/v1`: Lease. Renewals of the member clusters' leases are volatile writes, which need not be durable.
 
 use std::sync::Arc;
 
@@ -17,7 +17,6 @@ use crate::{
     json::{drop_field, items, text},
 };
 
-/// Lease.
 pub fn kinds() -> Vec<Kind> {
     vec![Kind {
         columns: vec![
@@ -37,7 +36,7 @@ pub fn kinds() -> Vec<Kind> {
 
 struct Lease;
 
-/// What the reference server does not have switched on.
+/// Fields behind a feature gate that is off in kube-apiserver.
 const UNKNOWN: [&str; 2] = ["strategy", "preferredHolder"];
 
 fn drop_unknown(lease: &mut Value) {
@@ -81,7 +80,7 @@ impl Strategy for Lease {
     }
 }
 
-/// Whether two states of a lease differ in nothing but what a renewal changes.
+/// Returns whether two versions of a lease differ only in the fields that a renewal changes.
 fn is_renewal(new: &Value, old: &Value) -> bool {
     let [owners, before] = [new, old].map(|lease| items(lease, "/metadata/managedFields"));
     same_but(new, old, &["metadata", "spec"])

@@ -1,4 +1,4 @@
-//! Events, in the core group and in `events.k8s.io`: one thing in two shapes, stored in that of the core group.
+//! Event, in the core group and in `events.k8s.io`. Both serve the same objects, which are stored in the core group's schema.
 
 use std::sync::Arc;
 
@@ -19,10 +19,9 @@ use crate::{
     validation::immutable,
 };
 
-/// The group of the newer shape.
 const GROUP: &str = "events.k8s.io";
 
-/// What the same field is called in the core group, and in the newer one.
+/// The fields whose names differ between the groups: (core, `events.k8s.io`).
 const NAMES: [(&str, &str); 7] = [
     ("involvedObject", "regarding"),
     ("message", "note"),
@@ -33,7 +32,7 @@ const NAMES: [(&str, &str); 7] = [
     ("reportingComponent", "reportingController"),
 ];
 
-/// Selected are stored events, which have the core group's shape.
+/// Maps selectable fields to their paths in stored events, which use the core group's schema.
 const PLACES: &[FieldPlace] = &[
     place("source", "source.component"),
     place("regarding.apiVersion", "involvedObject.apiVersion"),
@@ -49,7 +48,7 @@ const PLACES: &[FieldPlace] = &[
     place("reportingController", "reportingComponent"),
 ];
 
-/// Kinds of the group `events.k8s.io`.
+/// Returns the Event kind of `events.k8s.io`.
 pub fn kinds() -> Vec<Kind> {
     vec![Kind {
         strategy: Arc::new(Newer),
@@ -60,7 +59,7 @@ pub fn kinds() -> Vec<Kind> {
     }]
 }
 
-/// `v1` Event.
+/// Returns the Event kind of the core group.
 pub fn core() -> Kind {
     Kind {
         strategy: Arc::new(Event),
@@ -109,7 +108,7 @@ const fn place(field: &'static str, path: &'static str) -> FieldPlace {
     }
 }
 
-/// Renames the fields of an event; `to_core`: of the newer shape, otherwise of the core group's.
+/// Renames an event's fields from `events.k8s.io` to the core group if `to_core` is set, and otherwise the other way.
 fn rename(object: &mut Value, to_core: bool) {
     let Some(fields) = object.as_object_mut() else {
         return;
@@ -126,7 +125,7 @@ fn rename(object: &mut Value, to_core: bool) {
     }
 }
 
-/// The newer shape, and what is stored of it.
+/// Converts between `events.k8s.io` and the stored core schema.
 struct Shapes;
 
 impl Conversion for Shapes {
@@ -157,7 +156,7 @@ impl Conversion for Shapes {
     }
 }
 
-/// What events of the core group always have.
+/// Adds the fields that kube-apiserver always serializes for a core Event.
 fn fill_in(object: &mut Value) {
     fill(object, "source", json!({}));
     fill(object, "reportingComponent", "");
@@ -169,7 +168,7 @@ fn fill_in(object: &mut Value) {
     }
 }
 
-/// What is at a pointer of the core group's shape, in whichever shape the event is.
+/// Returns the value at a pointer into the core schema, whichever schema the event uses.
 fn either<'a>(object: &'a Value, pointer: &str) -> &'a Value {
     let found = at(object, pointer);
     if !found.is_null() {
@@ -245,7 +244,7 @@ fn columns() -> Vec<Column> {
             |object, _| count(object).into(),
         ),
     ];
-    // The name of an event tells nobody anything: it comes last, and only when asked for.
+    // An event's name is not informative, so it comes last and only with `-o wide`.
     columns.push(Column {
         name: "Name".into(),
         type_: "string".into(),
@@ -279,7 +278,7 @@ fn source(object: &Value) -> String {
     }
 }
 
-/// The pointer of a time in the shape of the event.
+/// Returns whichever of two pointers to a timestamp applies to this event's schema.
 fn time<'a>(object: &Value, core: &'a str, newer: &'a str) -> &'a str {
     if at(object, core).is_null() {
         newer
@@ -324,15 +323,15 @@ impl Strategy for Event {
     fn check(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
         let found = common(new, "reportingComponent");
         if old.is_none() && !found.is_empty() {
-            // The metadata of a new one is looked at when nothing else is wrong.
+            // On create, kube-apiserver validates the metadata only if nothing else is invalid.
             errors.clear();
         }
         errors.extend(found);
     }
 }
 
-/// What is checked of events in both groups, in the names of the core group. `reporting`: what the reporting component
-/// is called.
+/// Runs the checks that both groups share, on an event in the core schema. `reporting` is the name of the reporting
+/// component's field in errors.
 fn common(object: &Value, reporting: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let (namespace, about) = (
@@ -340,7 +339,7 @@ fn common(object: &Value, reporting: &str) -> Vec<FieldError> {
         text(object, "/involvedObject/namespace"),
     );
     let is_old = at(object, "/eventTime").is_null();
-    // Events about cluster-scoped objects are in `default`, newer ones in `kube-system` as well.
+    // Events about cluster-scoped objects must be in `default`, or also in `kube-system` if they have an `eventTime`.
     let fits = match (about, namespace) {
         ("", "" | "default") => true,
         ("", namespace) => !is_old && namespace == "kube-system",
@@ -379,10 +378,10 @@ fn longer(field: &str, value: &str, limit: usize) -> Option<FieldError> {
     (value.len() > limit).then(|| FieldError::invalid(field, &"".into(), &why))
 }
 
-/// The stricter rules of `events.k8s.io`.
+/// The strategy of `events.k8s.io`, which validates more strictly.
 struct Newer;
 
-/// What may not change of an event in the newer group, in the names of the core group.
+/// The fields that are immutable in `events.k8s.io`, by their core names.
 const FIXED: [&str; 14] = [
     "involvedObject",
     "reason",
@@ -400,7 +399,7 @@ const FIXED: [&str; 14] = [
     "type",
 ];
 
-/// Events that came again and again came twice at least, and last at some time.
+/// Validates `series`, which needs a count of at least 2 and a `lastObservedTime`.
 fn series(event: &Value) -> Vec<FieldError> {
     let (series, mut faults) = (&event["series"], Faults::default());
     if series.is_null() {

@@ -1,4 +1,4 @@
-//! Where a load balancer is reached: a part of the status of Services and Ingresses.
+//! Defaults and validates `status.loadBalancer.ingress` of Services and Ingresses.
 
 use serde_json::Value;
 
@@ -15,7 +15,7 @@ fn points(object: &Value) -> &Value {
     &object["status"]["loadBalancer"]["ingress"]
 }
 
-/// Fills in what the status of a Service may leave out.
+/// Defaults `ipMode` to `VIP` for each entry that has an IP.
 pub fn complete(service: &mut Value) {
     let Some(balancer) = service.pointer_mut("/status/loadBalancer") else {
         return;
@@ -27,7 +27,7 @@ pub fn complete(service: &mut Value) {
     }
 }
 
-/// Finds what is wrong with where a Service is reached: only a balanced one is, and it says how.
+/// Validates a Service's entries. Only type LoadBalancer may have any, and each IP needs an `ipMode`.
 pub fn of_service(new: &Value, old: &Value, faults: &mut Faults) {
     if new["spec"]["type"] != "LoadBalancer" {
         if !list(points(new)).is_empty() {
@@ -52,7 +52,7 @@ pub fn of_service(new: &Value, old: &Value, faults: &mut Faults) {
     of_ingress(new, old, faults);
 }
 
-/// Finds what is wrong with the addresses and names. Those that were there before may stay.
+/// Validates the IPs and hostnames. An IP that is already in the stored status is not checked again.
 pub fn of_ingress(new: &Value, old: &Value, faults: &mut Faults) {
     let known = list(points(old));
     each(points(new), POINTS, |point, at| {

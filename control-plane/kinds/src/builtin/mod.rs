@@ -1,4 +1,4 @@
-//! Kubernetes' own kinds, with one module per API group. Defaults, validation and columns follow Kubernetes 1.36.
+//! Kubernetes' built-in kinds, with one module per API group. Defaults, validation and columns follow Kubernetes 1.36.
 
 pub(crate) mod address;
 pub(crate) mod admissionregistration;
@@ -27,7 +27,7 @@ use evenkeel_api::kind::Kind;
 
 use crate::typed;
 
-/// Kubernetes' own kinds, in the order of their groups' priority. Access reviews are not among them.
+/// Returns the built-in kinds in order of API group priority. Access reviews are not included.
 pub fn kubernetes() -> Vec<Kind> {
     [
         core::kinds(),

@@ -1,4 +1,4 @@
-//! `node.k8s.io/v1`: RuntimeClass, as a template.
+//! `node.k8s.io/v1`: RuntimeClass, as a resource template.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -18,7 +18,6 @@ use crate::{
     validation::immutable,
 };
 
-/// RuntimeClass.
 pub fn kinds() -> Vec<Kind> {
     vec![Kind {
         scope: KindScope::Cluster,

@@ -1,4 +1,4 @@
-//! `policy/v1`: PodDisruptionBudget, as a template.
+//! `policy/v1`: PodDisruptionBudget, as a resource template.
 
 use std::sync::Arc;
 
@@ -19,7 +19,6 @@ use crate::{
     validation::{not_more_than_all, number_or_percent},
 };
 
-/// PodDisruptionBudget.
 pub fn kinds() -> Vec<Kind> {
     vec![Kind {
         short_names: &["pdb"],

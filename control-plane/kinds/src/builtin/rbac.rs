@@ -17,7 +17,7 @@ use crate::{
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 
-/// The four kinds.
+/// Returns Role, ClusterRole and their bindings.
 pub fn kinds() -> Vec<Kind> {
     let rbac = |kind, plural, singular, scope, columns, strategy: Arc<dyn Strategy>| Kind {
         scope,
@@ -90,7 +90,7 @@ fn role(object: &Value, _: Timestamp) -> Value {
     .into()
 }
 
-/// What is said of the columns of bindings: role, users, groups, service accounts.
+/// The descriptions of a binding's columns: role, users, groups and service accounts.
 type Words = [&'static str; 4];
 
 const WORDS: Words = [
@@ -150,7 +150,7 @@ impl Strategy for Role {
                 let before = faults.count();
                 faults.selector(at, selector);
                 if faults.count() > before {
-                    // The reference server shows what it read of it: nothing.
+                    // kube-apiserver prints the parsed selector, which is nil.
                     faults.invalid(at, Value::Null, "invalid label selector.");
                 }
             });
@@ -186,7 +186,7 @@ fn rule(rule: &Value, is_namespaced: bool, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// Who or what is named without a group is of this one.
+/// Defaults the `apiGroup` of a role reference or subject to the RBAC group.
 fn grouped(named: &mut Value) {
     if named["apiGroup"] == "" {
         named["apiGroup"] = Value::Null;
@@ -254,7 +254,7 @@ impl Strategy for Binding {
     }
 }
 
-/// Whom a role is given to.
+/// Validates a binding's subject.
 fn subject(subject: &Value, is_namespaced: bool, at: Place<'_>, faults: &mut Faults) {
     let (kind, name, group) = (
         word(&subject["kind"]),

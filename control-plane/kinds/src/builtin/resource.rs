@@ -1,4 +1,4 @@
-//! `resource.k8s.io/v1`: devices and claims to them, as templates. Nothing is allocated here.
+//! `resource.k8s.io/v1`: Dynamic Resource Allocation kinds, as resource templates. The control plane allocates no devices.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::{
     validation::immutable,
 };
 
-/// DeviceClass, ResourceClaim, ResourceClaimTemplate and ResourceSlice.
+/// Returns DeviceClass, ResourceClaim, ResourceClaimTemplate and ResourceSlice.
 pub fn kinds() -> Vec<Kind> {
     let of = |kind, plural, singular| Kind {
         unconditional_update: true,
@@ -84,7 +84,7 @@ pub fn kinds() -> Vec<Kind> {
     ]
 }
 
-/// `allocated,reserved`
+/// Formats a claim's State column, such as `allocated,reserved`.
 fn state(claim: &Value) -> String {
     let is_allocated = !at(claim, "/status/allocation").is_null();
     let is_deleted = !at(claim, "/metadata/deletionTimestamp").is_null();
@@ -127,7 +127,7 @@ fn selectors(all: &Value, at: Place<'_>, faults: &mut Faults) {
     });
 }
 
-/// What is left out of the devices that are asked for.
+/// Defaults `allocationMode` and `count` of each device request.
 fn fill_devices(spec: &mut Value) {
     let Some(devices) = spec
         .get_mut("devices")
@@ -150,7 +150,7 @@ fn fill_count(request: &mut Value) {
     }
 }
 
-/// What is wrong with the devices that are asked for.
+/// Validates the device requests.
 fn devices(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     const MOST: usize = 32;
     let (requests, place) = (&spec["devices"]["requests"], at.field("devices.requests"));

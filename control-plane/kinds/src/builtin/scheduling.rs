@@ -15,7 +15,6 @@ use crate::{
     validation::immutable,
 };
 
-/// PriorityClass.
 pub fn kinds() -> Vec<Kind> {
     vec![Kind {
         short_names: &["pc"],
@@ -54,16 +53,16 @@ pub fn kinds() -> Vec<Kind> {
     }]
 }
 
-/// What is above belongs to Kubernetes' own classes.
+/// The highest user-defined priority. Higher values are reserved for the system classes.
 const HIGHEST: i64 = 1_000_000_000;
 
-/// Those, which may be sent to members as they are there.
+/// The system classes. They are accepted with their standard values, so that they can be propagated.
 const SYSTEM: [(&str, i64); 2] = [
     ("system-cluster-critical", 2 * HIGHEST),
     ("system-node-critical", 2 * HIGHEST + 1000),
 ];
 
-/// Why a class is none of Kubernetes' own.
+/// Checks that a class with the `system-` prefix equals one of the system classes.
 fn system(object: &Value, name: &str, value: i64) -> Result<(), String> {
     let Some((_, known)) = SYSTEM.iter().find(|(known, _)| *known == name) else {
         return Err(format!("{name} is not a known system priority class"));

@@ -1,5 +1,5 @@
-//! What the reference server warns of in objects other than pods and their templates: fields and labels that others have
-//! taken the place of, and odd spellings.
+//! kube-apiserver's warnings for objects other than pods and pod templates: deprecated fields, labels and annotations, and
+//! non-canonical IP addresses.
 
 use serde_json::Value;
 
@@ -23,7 +23,7 @@ fn annotations(key: &str) -> String {
     format!("metadata.annotations[{key}]")
 }
 
-/// An Ingress. Only new ones are told.
+/// Warns about the deprecated class annotation, on create only.
 pub fn ingress(new: &Value, old: Option<&Value>) -> Vec<String> {
     const KEY: &str = "kubernetes.io/ingress.class";
     let is_old = !annotation(new, KEY).is_null() && new["spec"]["ingressClassName"].is_null();
@@ -32,7 +32,7 @@ pub fn ingress(new: &Value, old: Option<&Value>) -> Vec<String> {
     Vec::from_iter((is_old && old.is_none()).then_some(text))
 }
 
-/// A NetworkPolicy.
+/// Warns about non-canonical CIDRs in `ipBlock`s.
 pub fn network_policy(policy: &Value) -> Vec<String> {
     let (spec, at, mut texts) = (&policy["spec"], Place::Root("spec"), Vec::new());
     for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
@@ -49,7 +49,7 @@ pub fn network_policy(policy: &Value) -> Vec<String> {
     texts
 }
 
-/// A Node.
+/// Warns about deprecated Node fields and non-canonical pod CIDRs.
 pub fn node(node: &Value) -> Vec<String> {
     let (spec, mut texts) = (&node["spec"], Vec::new());
     if !spec["configSource"].is_null() {
@@ -69,7 +69,7 @@ pub fn node(node: &Value) -> Vec<String> {
     texts
 }
 
-/// Endpoints. Their own controller spells well.
+/// Warns about non-canonical addresses, unless the endpoints controller wrote the object.
 pub fn endpoints(endpoints: &Value) -> Vec<String> {
     let mut texts = Vec::new();
     if endpoints["metadata"]["labels"]["endpoints.kubernetes.io/managed-by"]
@@ -91,7 +91,7 @@ pub fn endpoints(endpoints: &Value) -> Vec<String> {
     texts
 }
 
-/// An EndpointSlice.
+/// Warns about FQDN EndpointSlices on create, and about non-canonical addresses unless a built-in controller wrote them.
 pub fn slice(new: &Value, old: Option<&Value>) -> Vec<String> {
     let mut texts = Vec::new();
     let are_names = new["addressType"] == "FQDN";
@@ -122,7 +122,7 @@ pub fn slice(new: &Value, old: Option<&Value>) -> Vec<String> {
     texts
 }
 
-/// A ServiceAccount that newly has an annotation.
+/// Warns when the deprecated `enforce-mountable-secrets` annotation is added.
 pub fn service_account(new: &Value, old: Option<&Value>) -> Vec<String> {
     const KEY: &str = "kubernetes.io/enforce-mountable-secrets";
     let is_new = old.is_none_or(|old| annotation(old, KEY).is_null());
@@ -133,7 +133,7 @@ pub fn service_account(new: &Value, old: Option<&Value>) -> Vec<String> {
     Vec::from_iter((is_new && !annotation(new, KEY).is_null()).then_some(text))
 }
 
-/// A PersistentVolume.
+/// Warns about deprecated annotations, labels, plugins and reclaim policies in a PersistentVolume.
 pub fn volume(volume: &Value) -> Vec<String> {
     const OPTIONS: &str = "volume.beta.kubernetes.io/mount-options";
     const PLUGINS: [(&str, &str, &str); 6] = [
@@ -169,7 +169,7 @@ pub fn volume(volume: &Value) -> Vec<String> {
     texts
 }
 
-/// Expressions that name nodes by old labels.
+/// Warns about match expressions that use deprecated node labels.
 fn selector(selector: &Value, at: Place<'_>, texts: &mut Vec<String>) {
     let (parts, place) = (&selector["matchExpressions"], at.field("matchExpressions"));
     each(parts, place, |part, at| {
@@ -180,7 +180,7 @@ fn selector(selector: &Value, at: Place<'_>, texts: &mut Vec<String>) {
     });
 }
 
-/// A PersistentVolumeClaim.
+/// Warns about the deprecated class annotation and fractional sizes in a PersistentVolumeClaim.
 pub fn claim(claim: &Value) -> Vec<String> {
     let is_old = !annotation(claim, CLASS).is_null();
     let class = is_old.then(|| format!("{}: {CLASS_FIELD}", annotations(CLASS)));
@@ -188,7 +188,7 @@ pub fn claim(claim: &Value) -> Vec<String> {
     class.into_iter().chain(amounts).collect()
 }
 
-/// The spec of a claim: bytes are whole.
+/// Warns about fractional byte values in a PersistentVolumeClaim spec.
 pub fn claimed(spec: &Value, at: Place<'_>) -> Vec<String> {
     let mut texts = Vec::new();
     let at = at.field("resources");
@@ -200,7 +200,7 @@ pub fn claimed(spec: &Value, at: Place<'_>) -> Vec<String> {
     texts
 }
 
-/// A StorageClass.
+/// Warns about deprecated node labels in `allowedTopologies`.
 pub fn storage_class(class: &Value) -> Vec<String> {
     let mut texts = Vec::new();
     let place = Place::Root("allowedTopologies");
@@ -215,7 +215,7 @@ pub fn storage_class(class: &Value) -> Vec<String> {
     texts
 }
 
-/// A CSIStorageCapacity.
+/// Warns about deprecated node labels in a CSIStorageCapacity.
 pub fn capacity(capacity: &Value) -> Vec<String> {
     let (nodes, mut texts) = (&capacity["nodeTopology"], Vec::new());
     selector(nodes, Place::Root("nodeTopology"), &mut texts);
@@ -228,7 +228,7 @@ pub fn capacity(capacity: &Value) -> Vec<String> {
     texts
 }
 
-/// A RuntimeClass.
+/// Warns about deprecated node labels in the node selector.
 pub fn runtime_class(class: &Value) -> Vec<String> {
     let labels = at(class, "/scheduling/nodeSelector").as_object();
     let labels = labels.into_iter().flat_map(serde_json::Map::keys);
@@ -237,7 +237,7 @@ pub fn runtime_class(class: &Value) -> Vec<String> {
         .collect()
 }
 
-/// Webhooks and admission policies.
+/// Warns about reserved names of webhook configurations and admission policies.
 pub fn admission(object: &Value) -> Vec<String> {
     const STATIC: &str = ".static.k8s.io";
     let is_static = text(object, "/metadata/name").ends_with(STATIC);
@@ -247,7 +247,7 @@ pub fn admission(object: &Value) -> Vec<String> {
     Vec::from_iter(is_static.then_some(text))
 }
 
-/// A Service: its addresses, in the order in which they are spoken of.
+/// Warns about non-canonical addresses or CIDRs in one list field of a Service spec.
 pub fn addresses(spec: &Value, field: &str) -> Vec<String> {
     let at = Place::Root("spec");
     let place = at.field(field);

@@ -116,13 +116,13 @@ fn columns() -> Vec<Column> {
         column(
             "Hosted-Version",
             1,
-            "The version that its cloud reports, of a hosted cluster.",
+            "For a hosted cluster, the Kubernetes version that the cloud provider reports.",
             |object, _| print::or(annotation(object, HOSTED_VERSION), print::NONE).into(),
         ),
         column(
             "Hosted-Phase",
             1,
-            "Where the sync with its cloud stands, of a hosted cluster.",
+            "For a hosted cluster, the phase of its HostedCluster.",
             |object, _| print::or(annotation(object, HOSTED_PHASE), print::NONE).into(),
         ),
     ]
@@ -208,13 +208,13 @@ impl Strategy for Clusters {
         &[&["spec"], &["status", "apiEnablements"]]
     }
 
-    /// A write of the status leaves the spec as it was stored.
+    /// Validates only the status, because a status write leaves the stored spec unchanged.
     fn check_part(&self, _: &str, new: &Value, _: &Value, errors: &mut Vec<FieldError>) {
         errors.extend(check_status::<ClusterSpec, ClusterStatus>(new));
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
-        // A cluster is told from another of the same name by its id.
+        // The ID distinguishes a cluster from another one with the same name, so it is immutable once set.
         let (new_id, old_id) = (at(new, "/spec/id"), at(old, "/spec/id"));
         if old_id.is_null() || new_id == old_id {
             return Vec::new();
@@ -223,7 +223,7 @@ impl Strategy for Clusters {
     }
 }
 
-/// The nine classes that are used when none are given, as Karmada has them.
+/// Returns Karmada's nine default resource model grades.
 fn default_models() -> Value {
     const UNBOUNDED: &str = "9223372036854775807";
     const CPU: [&str; 10] = ["0", "1", "2", "4", "8", "16", "32", "64", "128", UNBOUNDED];
@@ -241,7 +241,7 @@ fn default_models() -> Value {
         .into()
 }
 
-/// Given classes are sorted, begin at nothing and end at everything.
+/// Sorts the resource models by grade, and extends the first down to 0 and the last up to the maximum.
 fn widen_models(spec: &mut Value) {
     let Some(models) = spec["resourceModels"].as_array_mut() else {
         return;

@@ -1,4 +1,4 @@
-//! `placement.evenkeel.io/v1alpha1`: why workloads are where they are. Read-only.
+//! `placement.evenkeel.io/v1alpha1`: read-only kinds that explain the placement of each binding.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::{
     json::{items, text},
 };
 
-/// The kinds of explanations, for bindings in namespaces and for those in none.
+/// Returns PlacementExplanation and ClusterPlacementExplanation, for namespaced and cluster-scoped bindings.
 pub fn kinds(namespaced: Arc<dyn Derivation>, wide: Arc<dyn Derivation>) -> [Kind; 2] {
     let kind = |kind, plural, singular, made, shape: &Value| Kind {
         storage: Storage::Derived(made),
@@ -55,7 +55,7 @@ fn columns() -> Vec<Column> {
         shown(
             "Scheduled",
             "string",
-            "Whether it is placed as its policy asks.",
+            "Whether the workload is placed as its policy requires.",
             |object, _| match &object["status"]["scheduled"] {
                 Value::Bool(true) => "True".into(),
                 _ => "False".into(),
@@ -64,7 +64,7 @@ fn columns() -> Vec<Column> {
         shown(
             "Clusters",
             "string",
-            "How many clusters it goes to, of how many there are.",
+            "Selected clusters / all clusters.",
             |object, _| {
                 let chosen = items(object, "/status/clusters").iter();
                 let chosen = chosen
@@ -76,7 +76,7 @@ fn columns() -> Vec<Column> {
         shown(
             "Replicas",
             "string",
-            "How many replicas run, of how many there are to be in all clusters.",
+            "Running replicas / assigned replicas, summed over all clusters.",
             |object, _| {
                 let clusters = items(object, "/status/clusters").iter();
                 let sum = |field: &str| -> i64 {
@@ -88,7 +88,7 @@ fn columns() -> Vec<Column> {
         shown(
             "Skew",
             "string",
-            "The largest actual skew of a topology spread constraint, and what it may be.",
+            "Actual skew / maxSkew of the topology spread constraint with the least headroom.",
             |object, _| {
                 let constraints = items(object, "/status/constraints").iter();
                 let excess = |one: &&Value| {
@@ -100,13 +100,13 @@ fn columns() -> Vec<Column> {
                 })
             },
         ),
-        shown("Reason", "string", "Why, in one word.", |object, _| {
+        shown("Reason", "string", "The reason code.", |object, _| {
             text(object, "/status/reason").into()
         }),
         wide(
             "Summary",
             "string",
-            "Where it is, and why not elsewhere.",
+            "Where the workload is placed, and why other clusters were not selected.",
             |object, _| text(object, "/status/summary").into(),
         ),
         custom("Age", "date", 0, CREATED, Cell::Age),

@@ -1,4 +1,4 @@
-//! The cluster inventory API, in both versions that clients use, and the decisions of Open Cluster Management.
+//! The SIG Multicluster cluster inventory API, in both versions that clients use, and Open Cluster Management's PlacementDecision.
 
 use std::sync::Arc;
 
@@ -14,23 +14,23 @@ use crate::{
 const GROUP: &str = "multicluster.x-k8s.io";
 const VERSIONS: [&str; 2] = ["v1alpha2", "v1alpha1"];
 
-/// ClusterProfile.
+/// Returns the ClusterProfile kind in each version.
 pub fn profiles() -> Vec<Kind> {
     let kind = |version| Kind {
         columns: vec![
-            shown("Manager", "string", "Who keeps it.", |object, _| {
+            shown("Manager", "string", "The cluster manager.", |object, _| {
                 text(object, "/spec/clusterManager/name").into()
             }),
             shown(
                 "Version",
                 "string",
-                "Of the cluster's Kubernetes.",
+                "The cluster's Kubernetes version.",
                 |object, _| text(object, "/status/version/kubernetes").into(),
             ),
             shown(
                 "Healthy",
                 "string",
-                "Whether its control plane is well.",
+                "Whether the cluster's control plane is healthy.",
                 |object, _| {
                     let healthy = condition(object, "ControlPlaneHealthy");
                     healthy.map_or(Value::Null, |healthy| healthy["status"].clone())
@@ -51,14 +51,14 @@ pub fn profiles() -> Vec<Kind> {
     VERSIONS.map(kind).into()
 }
 
-/// PlacementDecision of both groups, made of bindings.
+/// Returns the PlacementDecision kinds of both API groups. They are virtual resources, computed from bindings.
 pub fn decisions(inventory: &Arc<dyn Derivation>, ocm: Arc<dyn Derivation>) -> Vec<Kind> {
     let kind = |group, version, made| Kind {
         columns: vec![
             shown(
                 "Clusters",
                 "integer",
-                "How many clusters it names.",
+                "The number of selected clusters.",
                 |object, _| {
                     let own = items(object, "/decisions").len();
                     (own + items(object, "/status/decisions").len()).into()

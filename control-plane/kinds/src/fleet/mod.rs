@@ -1,4 +1,4 @@
-//! The kinds of the fleet: Karmada's API groups, in its shapes.
+//! The multi-cluster kinds: Karmada's API groups with Karmada's schemas, and Evenkeel's own groups.
 
 mod cluster;
 pub(crate) mod explanation;
@@ -41,7 +41,7 @@ use crate::json::{items, text};
 
 const CATEGORIES: &[&str] = &["karmada-io"];
 
-/// Clusters, Works, bindings and policies.
+/// Returns all stored multi-cluster kinds: Clusters, Works, bindings, policies, HostedClusters and others.
 pub fn kinds() -> Vec<Kind> {
     let mut kinds = vec![cluster::kind()];
     kinds.extend(work::kinds());
@@ -59,7 +59,7 @@ pub fn kinds() -> Vec<Kind> {
     kinds
 }
 
-/// The schema of a kind whose objects are types of the protocol.
+/// Returns the OpenAPI schema of a kind that has a Rust type in the shared crate.
 fn shape(kind: &str) -> Option<Value> {
     Some(match kind {
         Cluster::KIND => Cluster::shape(),
@@ -108,7 +108,7 @@ fn computed(
     custom(name, "string", 0, description, Cell::Computed(print))
 }
 
-/// `Deployment/web`, `Deployment/*`, or the kind with labels.
+/// Formats a resource selector as `Deployment/web`, `Deployment/*` or `Deployment/(by label)`.
 fn selected(selector: &Value) -> String {
     let name = match text(selector, "/name") {
         "" if selector.get("labelSelector").is_some() => "(by label)",
@@ -118,7 +118,7 @@ fn selected(selector: &Value) -> String {
     format!("{}/{name}", text(selector, "/kind"))
 }
 
-/// `Duplicated`, `Weighted`, `Aggregated` or `Spread`.
+/// Returns a policy's replica scheduling mode: `Duplicated`, `Weighted`, `Aggregated` or `Spread`.
 fn division(object: &Value) -> &str {
     let placement = &object["spec"]["placement"];
     if !items(placement, "/topologySpreadConstraints").is_empty() {
@@ -147,14 +147,14 @@ fn policy() -> Vec<Kind> {
                     priority => priority.to_string().into(),
                 },
             ),
-            wide("RESOURCES", "string", "What it selects.", |object, _| {
+            wide("RESOURCES", "string", "The selectors.", |object, _| {
                 let selectors = items(object, "/spec/resourceSelectors").iter();
                 selectors.map(selected).collect::<Vec<_>>().join(",").into()
             }),
             wide(
                 "REPLICAS",
                 "string",
-                "How replicas go to clusters.",
+                "How replicas are distributed across clusters.",
                 |object, _| division(object).into(),
             ),
             created(),
@@ -229,7 +229,7 @@ fn policy() -> Vec<Kind> {
     ]
 }
 
-/// Who asks for workloads to be placed from scratch.
+/// Returns the WorkloadRebalancer kind, which requests a fresh placement of workloads.
 fn rebalancer() -> Kind {
     let strategy: Typed<RebalancerSpec, RebalancerStatus> = typed::REBALANCER;
     Kind {
@@ -247,7 +247,7 @@ fn rebalancer() -> Kind {
     }
 }
 
-/// What the reference's agent lists when it starts: kept as they are.
+/// Returns the kinds that karmada-agent lists at startup. Their objects are stored as written and have no effect.
 fn config() -> Vec<Kind> {
     const GROUP: &str = "config.karmada.io";
     vec![

@@ -14,7 +14,7 @@ use crate::{
     print,
 };
 
-/// Written by the agent as a whole: there is no status apart from it.
+/// The agent writes the whole object, so it has no status subresource.
 const TOPOLOGY: Typed<ClusterTopologySpec> = Typed {
     default: |_| {},
     validate: |spec, _| topology::validate(spec),
@@ -45,19 +45,19 @@ fn columns() -> Vec<Column> {
         column(
             "Cells",
             "integer",
-            "Groups of nodes that placement cannot tell apart.",
+            "The number of cells: groups of nodes that are equivalent for placement.",
             |object, _| items(object, "/spec/cells").len().into(),
         ),
         column("Nodes", "integer", "Nodes in all cells.", |object, _| {
             sum(object, "nodes").into()
         }),
-        column("Ready", "integer", "Those that are Ready.", |object, _| {
+        column("Ready", "integer", "Nodes that are Ready.", |object, _| {
             sum(object, "ready").into()
         }),
         column(
             "Zones",
             "string",
-            "The zones that its nodes are in.",
+            "The zones of the cluster's nodes.",
             |object, _| {
                 let cells = items(object, "/spec/cells").iter();
                 let mut zones: Vec<&str> = cells

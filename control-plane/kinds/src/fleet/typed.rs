@@ -1,5 +1,5 @@
-//! Kinds whose spec and status are types of the protocol: unknown fields are pruned, wrong types named with their
-//! place, defaults filled in, rules checked.
+//! A generic strategy for kinds whose spec and status are Rust types of the shared crate. It prunes unknown fields, reports
+//! type errors with their field path, applies defaults and validates.
 
 use std::marker::PhantomData;
 
@@ -21,15 +21,15 @@ use serde_json::{Value, json};
 
 use crate::json::{at, fill, text};
 
-/// A kind with a spec of type `S`, and a status of type `T` where it has one.
+/// The strategy of a kind with a spec of type `S` and, optionally, a status of type `T`.
 pub struct Typed<S, T = ()> {
-    /// Fills in what the client left out of the spec.
+    /// Applies defaults to the spec.
     pub default: fn(&mut Value),
-    /// The rules of the spec, in a namespace (empty: cluster-scoped).
+    /// Validates the spec, given the object's namespace (empty if it is cluster-scoped).
     pub validate: fn(&S, &str) -> Vec<FieldError>,
-    /// What a spec asks for in vain.
+    /// Returns warnings about settings that have no effect.
     pub warn: Option<fn(&S) -> Vec<String>>,
-    /// Whether it has a status.
+    /// `Some` if the kind has a status.
     pub status: Option<PhantomData<T>>,
 }
 
@@ -41,7 +41,7 @@ impl<S, T> Clone for Typed<S, T> {
 
 impl<S, T> Copy for Typed<S, T> {}
 
-/// Works: nothing is filled in; manifests are the template's, and stay untouched.
+/// Work has no defaults. Its manifests come from the resource template and are left untouched.
 pub const WORK: Typed<WorkSpec, WorkStatus> = Typed {
     default: |_| {},
     validate: |spec, _| validate::work(spec),
@@ -49,7 +49,7 @@ pub const WORK: Typed<WorkSpec, WorkStatus> = Typed {
     status: Some(PhantomData),
 };
 
-/// Both kinds of bindings.
+/// ResourceBinding and ClusterResourceBinding.
 pub const BINDING: Typed<ResourceBindingSpec, ResourceBindingStatus> = Typed {
     default: |spec| {
         fill(spec, "conflictResolution", "Abort");
@@ -61,7 +61,7 @@ pub const BINDING: Typed<ResourceBindingSpec, ResourceBindingStatus> = Typed {
     status: Some(PhantomData),
 };
 
-/// Both kinds of propagation policies.
+/// PropagationPolicy and ClusterPropagationPolicy.
 pub const PROPAGATION: Typed<PropagationSpec> = Typed {
     default: |spec| {
         fill(spec, "conflictResolution", "Abort");
@@ -76,7 +76,7 @@ pub const PROPAGATION: Typed<PropagationSpec> = Typed {
     status: None,
 };
 
-/// Both kinds of override policies.
+/// OverridePolicy and ClusterOverridePolicy.
 pub const OVERRIDES: Typed<OverrideSpec> = Typed {
     default: |_| {},
     validate: validate::override_policy,
@@ -84,7 +84,7 @@ pub const OVERRIDES: Typed<OverrideSpec> = Typed {
     status: None,
 };
 
-/// Requests for a placement from scratch.
+/// WorkloadRebalancer.
 pub const REBALANCER: Typed<RebalancerSpec, RebalancerStatus> = Typed {
     default: |_| {},
     validate: |spec, _| rebalancer(spec),
@@ -118,7 +118,7 @@ fn rebalancer(spec: &RebalancerSpec) -> Vec<FieldError> {
     errors
 }
 
-/// Taints by condition. Taints that evict need nobody's leave beyond the right to write the policy.
+/// ClusterTaintPolicy. NoExecute taints are always allowed: permission to write the policy is enough.
 pub const TAINTS: Typed<ClusterTaintPolicySpec> = Typed {
     default: |_| {},
     validate: |spec, _| {
@@ -130,7 +130,7 @@ pub const TAINTS: Typed<ClusterTaintPolicySpec> = Typed {
     status: None,
 };
 
-/// What the reference's schema asks for of a taint policy.
+/// Applies the constraints of Karmada's CRD schema for ClusterTaintPolicy.
 fn taint_policy(spec: &ClusterTaintPolicySpec) -> Vec<FieldError> {
     let mut errors = Vec::new();
     if spec.taints.is_empty() {
@@ -180,7 +180,7 @@ fn taint_policy(spec: &ClusterTaintPolicySpec) -> Vec<FieldError> {
 
 fn propagation(spec: &PropagationSpec, namespace: &str) -> Vec<FieldError> {
     let mut errors = validate::propagation_policy(spec, namespace);
-    // The rules of Kubernetes' own field, and what would do nothing, where the shape's rules have not found the same fault.
+    // Adds errors for unsupported settings and for Kubernetes' topology spread rules, unless that path already has an error.
     let constraints = &spec.placement.topology_spread_constraints;
     let path = "spec.placement.topologySpreadConstraints";
     let more = unsupported::refused(spec).into_iter();
@@ -218,8 +218,8 @@ fn placement(spec: &mut Value) {
     }
 }
 
-/// Drops what the type does not know, and gives the paths of what was there. What does not have the type stays, for
-/// validation to name.
+/// Prunes the fields that `T` does not know and returns the paths of those that were not null. A value that fails to decode
+/// is left for validation to report.
 pub fn prune<T: DeserializeOwned>(object: &mut Value, field: &str) -> Vec<String> {
     let Some(part) = object.get_mut(field) else {
         return Vec::new();
@@ -236,7 +236,7 @@ pub fn prune<T: DeserializeOwned>(object: &mut Value, field: &str) -> Vec<String
     named
 }
 
-/// Drops the fields of an object that its kind does not have, and gives their names.
+/// Prunes unknown top-level fields and returns their names.
 pub fn prune_fields(object: &mut Value, known: &[&str]) -> Vec<String> {
     let mut dropped = Vec::new();
     if let Some(fields) = object.as_object_mut() {
@@ -252,7 +252,7 @@ pub fn prune_fields(object: &mut Value, known: &[&str]) -> Vec<String> {
     dropped
 }
 
-/// What is wrong with an object that does not have its type: all of it, where the schema can tell.
+/// Returns all type errors that the schema finds in `field`, or else the decoder's single error `found`.
 pub fn mistyped<S: Shape, T: Shape>(
     object: &Value,
     field: &str,
@@ -272,7 +272,7 @@ pub fn mistyped<S: Shape, T: Shape>(
     }
 }
 
-/// What is wrong with the status of an object, if it has one.
+/// Returns the type errors in the object's status, if it has one.
 pub fn check_status<S: Shape, T: Shape + DeserializeOwned>(object: &Value) -> Vec<FieldError> {
     let read = |status| decode::read::<T>(status, "status").err();
     let error = object.get("status").and_then(read);
@@ -327,7 +327,7 @@ where
         &[&["spec"]]
     }
 
-    /// The one part that these kinds have is the status, which leaves the spec as it was stored.
+    /// Validates only the status: it is the only subresource, and a write to it leaves the stored spec unchanged.
     fn check_part(&self, _: &str, new: &Value, _: &Value, errors: &mut Vec<FieldError>) {
         errors.extend(check_status::<S, T>(new));
     }
@@ -476,6 +476,6 @@ mod tests {
         assert!(policy.get("status").is_none());
         let again = policy.clone();
         PROPAGATION.default(&mut policy);
-        assert_eq!(policy, again, "defaults are filled in once");
+        assert_eq!(policy, again, "defaulting must be idempotent");
     }
 }

@@ -1,4 +1,4 @@
-//! `work.karmada.io`: bindings, and the Works that agents pull. The reference's columns come first.
+//! `work.karmada.io`: bindings and Works. Karmada's table columns come first, followed by Evenkeel's.
 
 use std::sync::Arc;
 
@@ -70,7 +70,7 @@ pub fn kinds() -> Vec<Kind> {
     ]
 }
 
-/// Bindings are stored in their newer version, which only has more fields.
+/// Serves `v1alpha1` bindings. They are stored as `v1alpha2`, which only adds fields.
 struct Newer;
 
 impl Conversion for Newer {
@@ -91,12 +91,12 @@ impl Conversion for Newer {
     }
 }
 
-/// The status of a condition; nothing when there is none.
+/// Returns the status of a condition, or null if it is absent.
 fn state(object: &Value, type_: &str) -> Value {
     condition(object, type_).map_or(Value::Null, |condition| condition["status"].clone())
 }
 
-/// What the first of these conditions says that is not True; nothing when all are.
+/// Returns the message of the first of these conditions that is not True, or else of the Degraded condition, or else null.
 fn why_not(object: &Value, types: &[&str]) -> Value {
     let conditions = types.iter().filter_map(|type_| condition(object, type_));
     let wrong = conditions.filter(|condition| condition["status"] != "True");
@@ -124,7 +124,7 @@ fn work() -> Vec<Column> {
         shown(
             "HEALTH",
             "string",
-            "How the object is doing in the cluster.",
+            "The health of the object in the member cluster.",
             |object, _| {
                 let first = items(object, "/status/manifestStatuses").first();
                 first.map_or(Value::Null, |status| status["health"].clone())
@@ -133,7 +133,7 @@ fn work() -> Vec<Column> {
         wide(
             "WORKLOAD-NAME",
             "string",
-            "What is applied, with its namespace.",
+            "The namespace and name of the applied object.",
             |object, _| {
                 let first = items(object, "/spec/workload/manifests").first();
                 first.map_or(Value::Null, |manifest| {
@@ -148,7 +148,7 @@ fn work() -> Vec<Column> {
         wide(
             "WHY-NOT",
             "string",
-            "Why it is not applied, or its pods do not run.",
+            "Why the Work is not applied, or why its pods are not running.",
             |object, _| why_not(object, &["Dispatching", "Applied"]),
         ),
         created(),
@@ -170,19 +170,19 @@ fn binding() -> Vec<Column> {
         shown(
             "CLUSTERS",
             "integer",
-            "How many clusters it goes to.",
+            "The number of target clusters.",
             |object, _| items(object, "/spec/clusters").len().into(),
         ),
         shown(
             "REPLICAS",
             "string",
-            "How many replicas are ready, of how many there are to be in all clusters.",
+            "Ready replicas / assigned replicas, summed over all clusters.",
             replicas,
         ),
         shown(
             "HEALTHY",
             "string",
-            "How many copies are healthy, of how many there are.",
+            "Clusters in which the object is healthy / clusters in the aggregated status.",
             |object, _| {
                 let copies = items(object, "/status/aggregatedStatus");
                 let healthy = copies.iter().filter(|copy| copy["health"] == "Healthy");
@@ -192,7 +192,7 @@ fn binding() -> Vec<Column> {
         wide(
             "WHY-NOT",
             "string",
-            "Why it is not scheduled, not applied everywhere, or its pods do not run.",
+            "Why the binding is not scheduled or not fully applied, or why its pods are not running.",
             |object, _| why_not(object, &["Scheduled", "FullyApplied"]),
         ),
         created(),

@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-/// JSON that looks a little like objects.
+/// Generates arbitrary JSON whose keys are common Kubernetes field names.
 fn value() -> impl Strategy<Value = Value> {
     let names = vec![
         "spec",
@@ -52,8 +52,8 @@ fn value() -> impl Strategy<Value = Value> {
 }
 
 proptest! {
-    /// Whatever a client sends as an object of whatever kind: defaults, rules and tables end, and defaults are
-    /// filled in once.
+    /// For any JSON object and any kind, defaulting, validation and table printing do not panic, and defaulting is
+    /// idempotent.
     #[test]
     fn no_object_breaks_a_kind(object in value().prop_filter("an object", Value::is_object), old in value()) {
         for kind in super::all() {

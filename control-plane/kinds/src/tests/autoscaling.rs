@@ -1,4 +1,4 @@
-//! HorizontalPodAutoscaler in its two versions, and what is refused of it.
+//! Tests conversion between HorizontalPodAutoscaler `v1` and `v2`, and its validation.
 
 use std::sync::Arc;
 
@@ -81,7 +81,7 @@ fn without_any_metric_it_is_eighty_percent() {
     assert_eq!(read(stored)["spec"]["targetCPUUtilizationPercentage"], 80);
 }
 
-/// All that the second version knows, and the first does not.
+/// Returns an autoscaler that uses the `v2` fields that `v1` lacks.
 fn whole() -> Value {
     scaled(&json!({
         "/spec/metrics": [

@@ -3,7 +3,7 @@ use serde_json::{Value, json};
 
 use super::{context, kind};
 
-/// What is stored when this is created.
+/// Returns the object as it would be stored on create.
 fn created(kind: &Kind, mut object: Value) -> Value {
     kind.strategy.default(&mut object);
     if let Some(fields) = object.as_object_mut().filter(|_| kind.has_status()) {
@@ -140,7 +140,7 @@ fn objects_get_the_defaults_of_the_reference_server() {
         assert_eq!(got, stored, "{name}");
         let mut again = got.clone();
         kind.strategy.default(&mut again);
-        assert_eq!(again, got, "{name}: defaults are filled in once");
+        assert_eq!(again, got, "{name}: defaulting must be idempotent");
     }
 }
 

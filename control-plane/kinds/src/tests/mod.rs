@@ -1,4 +1,4 @@
-//! Tables over all kinds.
+//! Table-driven tests across all kinds.
 
 mod any;
 mod autoscaling;
@@ -55,7 +55,7 @@ fn names_are_told_apart() {
             "{} twice",
             kind.plural
         );
-        // One thing in two groups has one short name.
+        // A resource that is served in two groups (Event) has the same short name in both.
         for word in kind.short_names.iter().filter(|_| kind.home.is_none()) {
             let resource = kind.resource();
             let before = words
@@ -90,9 +90,9 @@ fn a_namespace_stays_until_its_finalizers_are_gone() {
     let finalize = kind("Namespace")
         .subresource("finalize")
         .cloned()
-        .expect("it is there");
+        .expect("the finalize subresource exists");
     let evenkeel_api::kind::SubresourceKind::PutPart(apply) = finalize.kind else {
-        panic!("finalize is a part");
+        panic!("finalize must be a PUT subresource");
     };
     let next = apply(
         &context(),
@@ -106,7 +106,7 @@ fn a_namespace_stays_until_its_finalizers_are_gone() {
         let lasting = json!({"metadata": {"name": name}});
         assert!(
             strategy.validate_delete(&context(), &lasting).is_err(),
-            "{name} can be deleted"
+            "{name} must not be deletable"
         );
     }
 }

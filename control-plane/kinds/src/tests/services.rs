@@ -3,17 +3,17 @@ use serde_json::{Value, json};
 
 use super::{context, kind};
 
-/// A Service as it is stored.
+/// Returns the Service as it would be stored on create.
 fn created(spec: &Value) -> Value {
     let (kind, mut object) = (kind("Service"), json!({"spec": spec}));
     kind.strategy.default(&mut object);
     kind.strategy
         .prepare_create(&context(), &mut object)
-        .expect("a new one");
+        .expect("prepare_create succeeds");
     object
 }
 
-/// The spec that a merge patch makes, and what is wrong with it.
+/// Applies a merge patch to the spec and returns the result with its validation errors.
 fn patched(old: &Value, patch: &Value) -> (Value, Vec<String>) {
     let (kind, mut new) = (kind("Service"), old.clone());
     for (field, value) in patch.as_object().into_iter().flatten() {
@@ -26,7 +26,7 @@ fn patched(old: &Value, patch: &Value) -> (Value, Vec<String>) {
     kind.strategy.default(&mut new);
     kind.strategy
         .prepare_update(&context(), &mut new, old)
-        .expect("a change");
+        .expect("prepare_update succeeds");
     let mut errors = Vec::new();
     kind.strategy.check(&new, Some(old), &mut errors);
     let errors = errors.iter().map(FieldError::to_string).collect();

@@ -137,7 +137,7 @@ fn tables_show_what_the_reference_server_shows() {
                 "<none>"
             ]),
         ),
-        // The last two are ours: what is known of its HostedCluster.
+        // The last two columns are Evenkeel's and come from the cluster's HostedCluster.
         (
             "Cluster",
             json!({"metadata": {"annotations": {

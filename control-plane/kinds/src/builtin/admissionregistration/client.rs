@@ -1,4 +1,4 @@
-//! Where a webhook is called.
+//! Validates a webhook's `clientConfig`.
 
 use serde_json::Value;
 
@@ -9,7 +9,7 @@ use crate::{
 
 const FORM: &str = "; desired format: https://host[/path]";
 
-/// Finds what is wrong with the way to a webhook: a URL or a service.
+/// Validates a `clientConfig`, which needs exactly one of `url` and `service`.
 pub fn client(config: &Value, at: Place<'_>, faults: &mut Faults) {
     match (config["url"].as_str(), &config["service"]) {
         (Some(url), Value::Null) => self::url(url, at.field("url"), faults),
@@ -54,7 +54,7 @@ fn url(url: &str, at: Place<'_>, faults: &mut Faults) {
 }
 
 fn service(service: &Value, at: Place<'_>, faults: &mut Faults) {
-    // The reference server takes one for the other.
+    // kube-apiserver swaps these two field names in its errors.
     for (field, told) in [("name", "namespace"), ("namespace", "name")] {
         if word(&service[field]).is_empty() {
             faults.required(at.field(told), "");

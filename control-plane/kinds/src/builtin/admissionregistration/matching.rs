@@ -1,4 +1,4 @@
-//! Which requests webhooks and policies are asked about.
+//! Validates the rules, selectors and conditions that match requests to webhooks and admission policies.
 
 use std::collections::BTreeSet;
 
@@ -12,10 +12,10 @@ use crate::{
 const MATCHING: [&str; 2] = ["Equivalent", "Exact"];
 const OPERATIONS: [&str; 5] = ["*", "CONNECT", "CREATE", "DELETE", "UPDATE"];
 
-/// What may still be changed.
+/// The operations that a mutating policy may match.
 const CHANGEABLE: [&str; 4] = ["*", "CONNECT", "CREATE", "UPDATE"];
 
-/// How exactly versions are matched.
+/// Validates `matchPolicy`, `namespaceSelector` and `objectSelector`.
 pub fn precision(holder: &Value, at: Place<'_>, faults: &mut Faults) {
     faults.one_of(at.field("matchPolicy"), &holder["matchPolicy"], &MATCHING);
     for field in ["namespaceSelector", "objectSelector"] {
@@ -23,7 +23,7 @@ pub fn precision(holder: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// What is wrong with a rule that says which requests are meant.
+/// Validates a rule's operations, groups, versions, resources and scope.
 pub fn rule(rule: &Value, at: Place<'_>, faults: &mut Faults) {
     let (operations, place) = (&rule["operations"], at.field("operations"));
     if list(operations).is_empty() {
@@ -50,7 +50,7 @@ pub fn rule(rule: &Value, at: Place<'_>, faults: &mut Faults) {
     faults.one_of(at.field("scope"), &rule["scope"], &scopes);
 }
 
-/// Whoever names all names nothing else.
+/// Rejects a list that has other values beside `*`.
 fn alone(values: &Value, others: &str, at: Place<'_>, faults: &mut Faults) {
     let all = list(values);
     if all.len() > 1 && all.iter().any(|value| value == "*") {
@@ -59,7 +59,7 @@ fn alone(values: &Value, others: &str, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// Resources and their parts: `pods`, `pods/status`, `pods/*`, `*/scale`, `*`, `*/*`.
+/// Validates resources and subresources: `pods`, `pods/status`, `pods/*`, `*/scale`, `*`, `*/*`.
 fn resources(resources: &Value, at: Place<'_>, faults: &mut Faults) {
     let all = list(resources);
     if all.is_empty() {
@@ -103,7 +103,7 @@ fn resources(resources: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// What a policy or a binding is about. `changes`: whether it changes what it matches.
+/// Validates a policy's `matchConstraints` or a binding's `matchResources`.
 pub fn constraints(matched: &Value, changes: bool, at: Place<'_>, faults: &mut Faults) {
     precision(matched, at, faults);
     for field in ["resourceRules", "excludeResourceRules"] {
@@ -131,7 +131,7 @@ pub fn constraints(matched: &Value, changes: bool, at: Place<'_>, faults: &mut F
     }
 }
 
-/// Expressions that decide whether anything is asked at all. What they say is for members to judge.
+/// Validates `matchConditions`. Their CEL expressions are left for the member clusters to compile.
 pub fn conditions(conditions: &Value, at: Place<'_>, faults: &mut Faults) {
     const MOST: usize = 64;
     let count = list(conditions).len();

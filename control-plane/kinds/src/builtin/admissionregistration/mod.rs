@@ -1,5 +1,5 @@
-//! `admissionregistration.k8s.io/v1`: webhooks and policies, as templates. They are judged where they are sent; this server
-//! calls nobody.
+//! `admissionregistration.k8s.io/v1`: webhook configurations and admission policies, as resource templates. They take effect
+//! only in member clusters; the control plane calls no webhook and evaluates no policy.
 
 mod client;
 mod matching;
@@ -21,7 +21,7 @@ use crate::{
     status,
 };
 
-/// All six.
+/// Returns the mutating and validating webhook configurations, policies and policy bindings.
 pub fn kinds() -> Vec<Kind> {
     let of = |kind, plural, singular, strategy: Arc<dyn Strategy>, columns: Vec<Column>| Kind {
         categories: &["api-extensions"],
@@ -144,7 +144,7 @@ fn binding_columns() -> Vec<Column> {
     ]
 }
 
-/// What requests are matched by, where nothing is said.
+/// Defaults the match policy, the selectors and the scope of each rule.
 fn fill_matching(of: &mut Value) {
     fill(of, "matchPolicy", "Equivalent");
     fill(of, "namespaceSelector", json!({}));
@@ -263,7 +263,7 @@ impl Webhooks {
 }
 
 struct Policy {
-    /// Where its rules are.
+    /// The spec field that holds the rules: `mutations` or `validations`.
     rules: &'static str,
 }
 
@@ -305,7 +305,7 @@ impl Strategy for Policy {
 }
 
 struct Binding {
-    /// Whether it says what becomes of a request that is refused.
+    /// Whether this binds a validating policy, and so has `validationActions`.
     acts: bool,
 }
 

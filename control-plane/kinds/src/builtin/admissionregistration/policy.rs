@@ -1,4 +1,4 @@
-//! Policies and their bindings, but for what their expressions say.
+//! Validates admission policies and their bindings. CEL expressions are not compiled.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::{
     json::{list, text, word},
 };
 
-/// Words of CEL, which name nothing.
+/// CEL's reserved words, which cannot be variable names.
 const RESERVED: [&str; 21] = [
     "true",
     "false",
@@ -36,7 +36,7 @@ const RESERVED: [&str; 21] = [
     "while",
 ];
 
-/// What both kinds of policies have. `changes`: whether it changes what it matches.
+/// Validates the fields that mutating and validating policies share.
 pub fn common(spec: &Value, changes: bool, at: Place<'_>, faults: &mut Faults) {
     if !spec["paramKind"].is_null() {
         parameters(&spec["paramKind"], at.field("paramKind"), faults);
@@ -70,7 +70,7 @@ pub fn common(spec: &Value, changes: bool, at: Place<'_>, faults: &mut Faults) {
     });
 }
 
-/// The kind that a policy's parameters are of.
+/// Validates `paramKind`.
 fn parameters(kind: &Value, at: Place<'_>, faults: &mut Faults) {
     let (version, place) = (word(&kind["apiVersion"]), at.field("apiVersion"));
     match version.matches('/').count() {
@@ -101,7 +101,7 @@ fn parameters(kind: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// What a policy refuses, and what it notes.
+/// Validates `validations` and `auditAnnotations`.
 pub fn validations(policy: &Value, at: Place<'_>, faults: &mut Faults) {
     const MOST: usize = 20;
     const LONGEST: usize = 5 << 10;
@@ -151,7 +151,7 @@ pub fn validations(policy: &Value, at: Place<'_>, faults: &mut Faults) {
     });
 }
 
-/// What a policy changes.
+/// Validates `mutations` and `reinvocationPolicy`.
 pub fn mutations(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     let (mutations, place) = (&spec["mutations"], at.field("mutations"));
     if list(mutations).is_empty() {
@@ -185,7 +185,7 @@ pub fn mutations(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     faults.word_of(at.field("reinvocationPolicy"), policy, &known);
 }
 
-/// What a binding gives to a policy.
+/// Validates a binding's `paramRef`.
 pub fn reference(reference: &Value, at: Place<'_>, faults: &mut Faults) {
     if reference.is_null() {
         return;

@@ -1,4 +1,4 @@
-//! `apps/v1`: Deployment, StatefulSet, DaemonSet, ReplicaSet, ControllerRevision, as templates.
+//! `apps/v1`: Deployment, StatefulSet, DaemonSet, ReplicaSet and ControllerRevision, as resource templates.
 
 pub(crate) mod validation;
 
@@ -23,7 +23,6 @@ use crate::{
     validation::immutable,
 };
 
-/// The workload kinds.
 pub fn kinds() -> Vec<Kind> {
     let workload = |kind, plural, singular, short: &'static [&'static str], columns| Kind {
         short_names: short,
@@ -108,7 +107,7 @@ pub fn kinds() -> Vec<Kind> {
     ]
 }
 
-/// Scale by `spec.replicas`; the selector is the text form of what is at the pointer.
+/// Returns the scale subresource. `label_selector` is the JSON pointer of the selector that it reports as a string.
 pub fn scale(label_selector: Option<&'static str>) -> Subresource {
     Subresource {
         name: "scale",
@@ -140,17 +139,17 @@ fn controller(object: &Value) -> String {
         )
 }
 
-/// Names of the containers of a template.
+/// Prints the container names of the pod template.
 pub fn containers(object: &Value, _: Timestamp) -> Value {
     print::column(items(object, "/spec/template/spec/containers"), "/name").into()
 }
 
-/// Images of the containers of a template.
+/// Prints the container images of the pod template.
 pub fn images(object: &Value, _: Timestamp) -> Value {
     print::column(items(object, "/spec/template/spec/containers"), "/image").into()
 }
 
-/// The selector of a workload.
+/// Prints the workload's selector.
 pub fn selector(object: &Value, _: Timestamp) -> Value {
     print::selector(object, "/spec/selector").into()
 }
@@ -288,7 +287,7 @@ fn replica_set_columns() -> Vec<Column> {
     ]
 }
 
-/// The type of an update strategy, with what goes with `RollingUpdate`. Another type has no such part.
+/// Defaults an update strategy to `RollingUpdate` and, for that type only, its `rollingUpdate` parameters to `parts`.
 fn rolling(spec: &mut Value, field: &str, parts: &[(&str, Value)]) {
     let Some(strategy) = child(spec, field) else {
         return;
@@ -422,7 +421,7 @@ impl Strategy for ReplicaSet {
 
 struct DaemonSet;
 
-/// Counts the states of the template that there were. An old version of the kind had a field for it.
+/// The annotation that counts changes to the pod template. It was a spec field in `extensions/v1beta1`.
 const TEMPLATES: &str = "deprecated.daemonset.template.generation";
 
 fn count_template(object: &mut Value, count: i64) {
@@ -505,7 +504,7 @@ impl Strategy for DaemonSet {
 
 struct StatefulSet;
 
-/// What of a StatefulSet's spec may change.
+/// The mutable fields of a StatefulSet's spec.
 const STATEFUL_SET_MUTABLE: [&str; 7] = [
     "replicas",
     "ordinals",

@@ -1,4 +1,4 @@
-//! Rules of the workload kinds: what they select, how they roll out, and the counts that their status may have.
+//! Validates the workload kinds: selectors, pod templates, update strategies and status counts.
 
 use serde_json::{Map, Value};
 
@@ -9,8 +9,8 @@ use crate::{
     validation::{is_none, not_more_than_all, number_or_percent},
 };
 
-/// What all of them have: counts, a selector and a template. `kind` is named in the text about the selector, `called`
-/// in that about the template.
+/// Validates a workload's counts, selector and pod template. Selector errors name the workload `kind`; template errors name
+/// it `template_kind`.
 pub fn common(spec: &Value, object: &Value, kind: &str, called: &str, faults: &mut Faults) {
     let at = Place::Root("spec");
     let counts = ["replicas", "minReadySeconds", "revisionHistoryLimit"];
@@ -22,8 +22,8 @@ pub fn common(spec: &Value, object: &Value, kind: &str, called: &str, faults: &m
     }
 }
 
-/// A selector has to be there. Nothing is said of the template of one that cannot be read; `why`: what is said of the
-/// selector then.
+/// Requires a selector and returns whether it parses. If it does not, `why` is the error, and callers skip the pod
+/// template.
 fn has_selector(spec: &Value, object: &Value, kind: &str, why: &str, faults: &mut Faults) -> bool {
     let at = Place::Root("spec.selector");
     if spec["selector"].is_null() {
@@ -36,7 +36,7 @@ fn has_selector(spec: &Value, object: &Value, kind: &str, why: &str, faults: &mu
     is_read
 }
 
-/// Pods that run for ever. `at`: their spec.
+/// Requires `restartPolicy: Always` and no `activeDeadlineSeconds`. `at` is the path of the pod spec.
 pub fn endless(spec: &Value, called: &str, at: Place<'_>, faults: &mut Faults) {
     let policy = &spec["restartPolicy"];
     if policy != "Always" {
@@ -48,7 +48,7 @@ pub fn endless(spec: &Value, called: &str, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// How a Deployment replaces its pods.
+/// Validates a Deployment's strategy and progress deadline.
 pub fn deployment(spec: &Value, faults: &mut Faults) {
     let spec_at = Place::Root("spec");
     let (strategy, at) = (&spec["strategy"], spec_at.field("strategy"));
@@ -85,7 +85,7 @@ pub fn deployment(spec: &Value, faults: &mut Faults) {
     }
 }
 
-/// How a StatefulSet manages its pods and their claims, and its template.
+/// Validates a StatefulSet's spec, including its pod template.
 pub fn stateful_set(object: &Value, faults: &mut Faults) {
     let (spec, at) = (&object["spec"], Place::Root("spec"));
     let management = word(&spec["podManagementPolicy"]);
@@ -119,11 +119,11 @@ pub fn stateful_set(object: &Value, faults: &mut Faults) {
     }
     let filled = with_claims(spec);
     pod_spec::template_rules(&filled, template_at, faults);
-    // The reference server looks at the labels a second time.
+    // kube-apiserver validates the labels twice.
     faults.labels(template_at.field("labels"), &filled["metadata"]["labels"]);
 }
 
-/// What is checked of a StatefulSet only when it is made.
+/// Runs the StatefulSet checks that apply only on create.
 pub fn new_stateful_set(spec: &Value, faults: &mut Faults) {
     let at = Place::Root("spec");
     let claims = at.field("volumeClaimTemplates");
@@ -136,8 +136,8 @@ pub fn new_stateful_set(spec: &Value, faults: &mut Faults) {
     }
 }
 
-/// The template of a StatefulSet as its pods will have it: with the volumes that its claims become, and without the
-/// names that they get.
+/// Returns a StatefulSet's pod template as its pods will have it: with a volume for each claim template, and without
+/// `hostname` and `subdomain`, which the controller overwrites.
 fn with_claims(spec: &Value) -> Value {
     let mut template = spec["template"].clone();
     let Some(pod) = template.get_mut("spec").and_then(Value::as_object_mut) else {
@@ -194,12 +194,12 @@ fn ordered_update(strategy: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// What a DaemonSet runs, and how it replaces its pods.
+/// Validates a DaemonSet's spec, including its pod template.
 pub fn daemon_set(object: &Value, faults: &mut Faults) {
     let (spec, spec_at) = (&object["spec"], Place::Root("spec"));
     let counts = ["minReadySeconds", "revisionHistoryLimit"];
     faults.none_negative(spec, spec_at, &counts);
-    // One without a selector has one that selects nothing.
+    // A missing selector is treated as one that matches nothing.
     pod_spec::selected(object, "daemonset", faults);
     let template_at = spec_at.field("template");
     pod_spec::template_rules(&spec["template"], template_at, faults);
@@ -233,8 +233,8 @@ pub fn daemon_set(object: &Value, faults: &mut Faults) {
     }
 }
 
-/// The counts of a status: none is negative, and no part is more than all `replicas`. `among`: how the text calls the
-/// ready ones, of which the available ones are a part.
+/// Validates status counts: none is negative, none of `parts` exceeds `replicas`, and available does not exceed ready.
+/// `ready_name` is the name of the ready count in the error message.
 pub fn counts(object: &Value, parts: &[&str], others: &[&str], among: &str, faults: &mut Faults) {
     let (status, at) = (&object["status"], Place::Root("status"));
     let always = ["observedGeneration", "replicas", "collisionCount"];
@@ -258,7 +258,7 @@ pub fn counts(object: &Value, parts: &[&str], others: &[&str], among: &str, faul
     }
 }
 
-/// A count of collisions that a client reports does not go back.
+/// Rejects a decrease of `status.collisionCount`.
 pub fn collisions(new: &Value, old: &Value, faults: &mut Faults) {
     let count = |object: &Value| number(object, "/status/collisionCount");
     if !old["status"]["collisionCount"].is_null() && count(new) < count(old) {
@@ -267,7 +267,7 @@ pub fn collisions(new: &Value, old: &Value, faults: &mut Faults) {
     }
 }
 
-/// What is unwise about a new object or a changed one: its template, and the name that pods get theirs from.
+/// Returns warnings about a new or changed pod template, and about a new object's name if pod names derive from it.
 pub fn warnings(
     new: &Value,
     old: Option<&Value>,

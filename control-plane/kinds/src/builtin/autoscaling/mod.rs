@@ -1,8 +1,8 @@
-//! `autoscaling`: HorizontalPodAutoscaler, as a template, in its two versions. Stored is `v2`.
+//! `autoscaling`: HorizontalPodAutoscaler `v1` and `v2`, as a resource template. The storage version is `v2`.
 //!
-//! - [`validation`]: what is refused
-//! - [`v1`]: `v1` and how it becomes `v2`
-//! - [`v1_metrics`]: metrics as the annotations of `v1` have them
+//! - [`validation`]: validation of both versions
+//! - [`v1`]: conversion between `v1` and `v2`
+//! - [`v1_metrics`]: conversion of the metrics in `v1` annotations
 
 mod v1;
 mod v1_metrics;
@@ -25,7 +25,7 @@ use crate::{
     print, schema, status,
 };
 
-/// HorizontalPodAutoscaler. The stored version comes first: references to the kind mean that one.
+/// Returns both versions. The storage version comes first, so that a lookup by kind name finds it.
 pub fn kinds() -> Vec<Kind> {
     vec![
         Kind {
@@ -54,7 +54,7 @@ fn autoscaler(version: &'static str) -> Kind {
     }
 }
 
-/// `v2`, which is what is stored.
+/// The identity conversion of the storage version, `v2`.
 struct Stored;
 
 impl Conversion for Stored {
@@ -114,7 +114,7 @@ fn columns() -> Vec<Column> {
     ]
 }
 
-/// `cpu: 20%/50%, 3/5`: what is measured against what is wanted.
+/// Formats the Targets column as current/target pairs: `cpu: 20%/50%, 3/5`.
 fn targets(object: &Value) -> String {
     let metrics = items(object, "/spec/metrics");
     if metrics.is_empty() {
@@ -169,14 +169,14 @@ fn target(metric: &Value, current: &Value) -> String {
     )
 }
 
-/// What is measured when nobody says what.
+/// Returns the default metric: 80% CPU utilization.
 fn default_metrics() -> Value {
     json!([{"type": "Resource", "resource": {
         "name": "cpu", "target": {"type": "Utilization", "averageUtilization": 80},
     }}])
 }
 
-/// How fast it scales where only some of it is said.
+/// Defaults the missing parts of `spec.behavior`.
 fn default_behavior(behavior: &mut Value) {
     if let Some(up) = child(behavior, "scaleUp") {
         fill(up, "stabilizationWindowSeconds", 0);

@@ -1,5 +1,5 @@
-//! `autoscaling/v1`: what `kubectl autoscale` writes. It has a field for the utilization of CPU; everything else that
-//! `v2` knows is JSON in annotations, which become fields when it is stored and annotations again when it is read.
+//! `autoscaling/v1`, which `kubectl autoscale` writes. It has a field only for CPU utilization. The other `v2` fields are JSON
+//! in annotations, which are converted to fields on write and back to annotations on read.
 
 use std::sync::Arc;
 
@@ -26,7 +26,6 @@ const BEHAVIOR: &str = "autoscaling.alpha.kubernetes.io/behavior";
 
 const ANNOTATIONS: [&str; 4] = [METRICS, CURRENT_METRICS, CONDITIONS, BEHAVIOR];
 
-/// HorizontalPodAutoscaler, `v1`.
 pub(super) fn kind() -> Kind {
     let mut columns = columns();
     for column in columns.iter_mut().filter(|column| column.name == "Targets") {
@@ -40,10 +39,10 @@ pub(super) fn kind() -> Kind {
     }
 }
 
-/// An object of `v1` in the shape of `v2`.
+/// The result of converting a `v1` object to `v2`.
 struct Second {
     object: Value,
-    /// Annotations that are not what they should be: they became nothing.
+    /// Annotations that could not be parsed and were dropped.
     unreadable: Vec<&'static str>,
 }
 
@@ -120,7 +119,7 @@ fn wanted(metrics: &Value) -> Vec<Value> {
         .collect()
 }
 
-/// Whether what an annotation holds has the types of the fields that it becomes.
+/// Returns whether an annotation's value has the types of the `v2` fields that it converts to.
 fn is_typed(annotation: &str, value: &Value) -> bool {
     let mut object = match annotation {
         METRICS => json!({"spec": {"metrics": wanted(value)}}),
@@ -135,13 +134,13 @@ fn is_typed(annotation: &str, value: &Value) -> bool {
     settle(&mut object)
 }
 
-/// Makes JSON what the typed object of `v2` would be. `false`: there is something of another type.
+/// Normalizes JSON as a round trip through the `v2` Go type would. Returns `false` on a type mismatch.
 fn settle(object: &mut Value) -> bool {
     Decoder::of(Stored.storage_version(), "HorizontalPodAutoscaler")
         .is_none_or(|decoder| decoder.settle(object).is_ok())
 }
 
-/// The reference server writes the fields of this annotation with capitals, and people write them without.
+/// Lowercases the first letter of each key. kube-apiserver capitalizes the behavior annotation's keys, but users do not.
 fn lower(value: &Value) -> Value {
     match value {
         Value::Object(fields) => {
@@ -170,11 +169,11 @@ fn raise(value: &Value) -> Value {
 
 fn with_first(name: &str, change: fn(&char) -> char) -> String {
     let mut letters = name.chars();
-    let first = letters.next().map(|letter| change(&letter));
-    first.into_iter().chain(letters).collect()
+    let initial = letters.next().map(|letter| change(&letter));
+    initial.into_iter().chain(letters).collect()
 }
 
-/// An object of `v2` in the shape of `v1`.
+/// Converts a `v2` object to `v1` in place.
 fn first(object: &mut Value) {
     drop_annotations(object, &ANNOTATIONS);
     let mut notes = Vec::new();
@@ -271,7 +270,7 @@ fn drop_annotations(object: &mut Value, names: &[&str]) {
     }
 }
 
-/// `v1`, and what is stored of it.
+/// Converts between `v1` and the storage version.
 struct Shapes;
 
 impl Conversion for Shapes {
@@ -286,7 +285,7 @@ impl Conversion for Shapes {
     fn store(&self, object: &mut Value) {
         *object = second(object).object;
         settle(object);
-        // Where `v2` has no number, `v1` has a zero.
+        // `v1` has a zero where `v2` omits the field.
         if at(object, "/status/currentReplicas") == 0
             && let Some(status) = object.get_mut("status")
         {
@@ -306,8 +305,8 @@ impl Conversion for Shapes {
 struct First;
 
 impl Strategy for First {
-    /// What is answered is what will be read: through `v2` and back. Annotations that cannot be read stay until the
-    /// object is stored, so that they are spoken of.
+    /// Round-trips the object through `v2`, so that the response equals a later read. Unparsable annotations are kept until
+    /// the object is stored, so that they produce a warning.
     fn default(&self, object: &mut Value) {
         drop_nothing(object);
         if let Some(spec) = child(object, "spec") {
@@ -344,7 +343,7 @@ impl Strategy for First {
         let unreadable = second(new).unreadable.into_iter();
         unreadable
             .map(|name| {
-                format!("metadata.annotations[{name}]: not readable as what it stands for; it is dropped")
+                format!("metadata.annotations[{name}]: failed to parse the value; the annotation is dropped")
             })
             .collect()
     }

@@ -1,13 +1,13 @@
-//! Metrics as `v1` has them in its annotations, and as `v2` has them in fields.
+//! Converts metrics between their `v1` form (JSON in annotations) and their `v2` form (fields).
 //!
-//! `v1` has names and numbers side by side (`targetAverageValue`), `v2` in structs (`target.averageValue`). A metric that
-//! names no known part is kept as it is.
+//! `v1` has flat fields (`targetAverageValue`) where `v2` has nested ones (`target.averageValue`). A metric with an unknown
+//! source is passed through unchanged.
 
 use serde_json::{Map, Value};
 
 use crate::json::at;
 
-/// Whether a metric says what is wanted or what was measured.
+/// Whether a metric holds a target or a current value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Side {
     /// In `spec.metrics`.
@@ -17,7 +17,7 @@ pub(super) enum Side {
 }
 
 impl Side {
-    /// The struct of `v2`.
+    /// Returns the `v2` field that holds the values.
     fn part(self) -> &'static str {
         match self {
             Self::Wanted => "target",
@@ -26,7 +26,7 @@ impl Side {
     }
 }
 
-/// A pair of names: in `v1`, and as a pointer in `v2`.
+/// A `v1` field name and its location in `v2`.
 type Pair = (&'static str, &'static str);
 
 const OBJECT: [Pair; 3] = [
@@ -45,7 +45,7 @@ const EXTERNAL: [Pair; 2] = [
     ("metricSelector", "/metric/selector"),
 ];
 
-/// What a part has beside its numbers.
+/// Returns the fields that identify a metric source.
 fn names(part: &str) -> Option<&'static [Pair]> {
     match part {
         "object" => Some(&OBJECT),
@@ -57,7 +57,7 @@ fn names(part: &str) -> Option<&'static [Pair]> {
     }
 }
 
-/// The numbers of a part: in `v1`, and in the struct of `v2`.
+/// Returns the value fields of a metric source, as named in `v1` and in `v2`'s `target` or `current`.
 fn numbers(part: &str, side: Side) -> &'static [Pair] {
     match (part, side) {
         ("object", Side::Wanted) => &[("targetValue", "value"), ("averageValue", "averageValue")],
@@ -85,7 +85,7 @@ fn numbers(part: &str, side: Side) -> &'static [Pair] {
     }
 }
 
-/// A metric of an annotation, as `v2` has it.
+/// Converts a metric from a `v1` annotation to `v2`.
 pub(super) fn to_second(metric: &Value, side: Side) -> Value {
     convert(metric, |name, part, known| {
         let mut new = Value::Object(Map::new());
@@ -97,7 +97,7 @@ pub(super) fn to_second(metric: &Value, side: Side) -> Value {
             counted.insert("type".into(), type_of_target(name, part).into());
         }
         for (old, field) in numbers(name, side) {
-            // `v1` cannot leave these out, so that nothing is written as zero.
+            // These fields are required in `v1`, where zero stands for unset.
             let value = part.get(*old).filter(|value| !value.is_null());
             let stands_for_nothing = matches!(*old, "targetValue" | "currentValue")
                 && name == "object"
@@ -114,7 +114,7 @@ pub(super) fn to_second(metric: &Value, side: Side) -> Value {
     })
 }
 
-/// A metric of `v2`, as an annotation has it.
+/// Converts a `v2` metric to its form in a `v1` annotation.
 pub(super) fn to_first(metric: &Value, side: Side) -> Value {
     convert(metric, |name, part, known| {
         let mut new = Map::new();
@@ -155,7 +155,7 @@ fn type_of_target(part: &str, old: &Value) -> &'static str {
     }
 }
 
-/// Puts a value where a pointer of at most two steps says.
+/// Sets the value at a JSON pointer, creating parent objects. An absent or null value is skipped.
 fn put(object: &mut Value, pointer: &str, value: Option<&Value>) {
     let Some(value) = value.filter(|value| !value.is_null()) else {
         return;

@@ -1,18 +1,18 @@
-//! What is wrong with an autoscaler, in the words of the reference server. Paths are those of `v2`, whichever version it
-//! came in.
+//! Validates a HorizontalPodAutoscaler with kube-apiserver's messages. Field paths are those of `v2`, whichever version the
+//! request used.
 
 use evenkeel_shared::{field::FieldError, quantity::Quantity, validate::names};
 use serde_json::Value;
 
 use crate::json::{at, items, number, text};
 
-/// The longest time that is looked back, in seconds.
+/// The maximum stabilization window, in seconds.
 const MAX_WINDOW: i64 = 3600;
 
-/// The longest time that a policy counts over, in seconds.
+/// The maximum period of a scaling policy, in seconds.
 const MAX_PERIOD: i64 = 1800;
 
-/// The types of metrics, and the field that each has.
+/// The metric source types, each with its field.
 const SOURCES: [(&str, &str); 5] = [
     ("ContainerResource", "containerResource"),
     ("External", "external"),
@@ -73,7 +73,7 @@ pub(super) fn autoscaler(object: &Value, old: Option<&Value>) -> Vec<FieldError>
     errors
 }
 
-/// What is scaled is in a group, but for the one kind of the core that scales. What was taken before stays.
+/// Requires an API group in the scale target, except for ReplicationController and for an unchanged target.
 fn group(object: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
     let target = |object| at(object, "/spec/scaleTargetRef");
     let (now, before) = (target(object), old.map(target));
@@ -90,7 +90,7 @@ fn group(object: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
     }
 }
 
-/// What an autoscaler points at.
+/// Validates a CrossVersionObjectReference.
 fn reference(value: &Value, path: &str, errors: &mut Vec<FieldError>) {
     for field in ["kind", "name"] {
         segment(
@@ -111,7 +111,7 @@ fn reference(value: &Value, path: &str, errors: &mut Vec<FieldError>) {
     }
 }
 
-/// A name that becomes a part of a path. `missing`: what is said when there is none.
+/// Validates a name that is used as a URL path segment. `missing` is the message for an empty name.
 fn segment(value: &Value, path: &str, missing: &str, errors: &mut Vec<FieldError>) {
     let name = value.as_str().unwrap_or_default();
     if name.is_empty() {
@@ -167,7 +167,7 @@ fn metric(spec: &Value, path: &str, errors: &mut Vec<FieldError>) {
         source(&spec[*first], first, &format!("{path}.{first}"), errors);
     }
     let Some((_, expected)) = wanted else {
-        // The reference server finds it twice.
+        // kube-apiserver reports this error twice.
         let known = SOURCES.map(|(name, _)| name);
         errors.push(FieldError::not_supported(
             format!("{path}.type"),
@@ -192,7 +192,7 @@ fn metric(spec: &Value, path: &str, errors: &mut Vec<FieldError>) {
     }
 }
 
-/// One of the five parts of a metric.
+/// Validates one of the five metric sources.
 fn source(part: &Value, field: &str, path: &str, errors: &mut Vec<FieldError>) {
     let wanted = at(part, "/target");
     let has = |value: &str| wanted.get(value).is_some_and(|value| !value.is_null());
@@ -304,7 +304,7 @@ fn target(wanted: &Value, path: &str, errors: &mut Vec<FieldError>) {
     }
 }
 
-/// How fast it scales in one direction.
+/// Validates the scaling rules for one direction.
 fn scaling(rules: &Value, path: &str, errors: &mut Vec<FieldError>) {
     let window = at(rules, "/stabilizationWindowSeconds");
     if let Some(seconds) = window.as_i64() {

@@ -1,16 +1,16 @@
-//! The schedule of a CronJob: five fields, or a word for one of the usual ones. The rules and their words are those of
-//! the library that Kubernetes reads schedules with (robfig/cron, its standard parser).
+//! Validates a CronJob's schedule (five fields, or a descriptor such as `@daily`) and time zone. The schedule's rules and
+//! messages are those of robfig/cron's standard parser, which Kubernetes uses.
 
 use serde_json::Value;
 
 use crate::field_errors::{Faults, Place};
 
-/// A field of a schedule: its least and greatest value, and words for values.
+/// The bounds of one schedule field, and the names that it accepts for values.
 struct Field {
     least: u32,
     greatest: u32,
     words: &'static [&'static str],
-    /// The value of the first word.
+    /// The value of the first name.
     first: u32,
 }
 
@@ -54,7 +54,7 @@ const DESCRIPTORS: [&str; 7] = [
     "@hourly",
 ];
 
-/// What is wrong with a schedule.
+/// Validates a schedule.
 pub fn check(schedule: &str) -> Result<(), String> {
     if schedule.is_empty() {
         return Err("empty spec string".into());
@@ -85,7 +85,7 @@ pub fn check(schedule: &str) -> Result<(), String> {
         .try_for_each(|(range, field)| field.check(range))
 }
 
-/// A time zone, by its name in the tz database.
+/// Validates a time zone name against the tz database.
 pub fn time_zone(zone: &Value, at: Place<'_>, faults: &mut Faults) {
     const LONGEST_PART: usize = 14;
     let Some(name) = zone.as_str() else {
@@ -131,7 +131,7 @@ fn descriptor(text: &str) -> Result<(), String> {
     }
 }
 
-/// Whether a text is a duration as Go writes them: `1h30m`, `1.5s`.
+/// Returns whether `text` is a Go duration, such as `1h30m` or `1.5s`.
 fn is_duration(text: &str) -> bool {
     let mut rest = text.strip_prefix(['+', '-']).unwrap_or(text);
     if rest == "0" {

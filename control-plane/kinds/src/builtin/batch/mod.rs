@@ -1,4 +1,4 @@
-//! `batch/v1`: Job, CronJob, as templates.
+//! `batch/v1`: Job and CronJob, as resource templates.
 
 mod cron;
 mod job;
@@ -27,7 +27,6 @@ use crate::{
     print, status,
 };
 
-/// Job and CronJob.
 pub fn kinds() -> Vec<Kind> {
     vec![
         Kind {
@@ -242,7 +241,7 @@ impl Strategy for Job {
         let mut faults = Faults::default();
         job::job(new, &mut faults);
         if let Some(old) = old {
-            // The reference server finds everything twice then.
+            // kube-apiserver reports every error twice on update.
             job::job(new, &mut faults);
             job::change(new, old, &mut faults);
         }
@@ -250,7 +249,7 @@ impl Strategy for Job {
     }
 
     fn check_part(&self, part: &str, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
-        // Nothing but the status can have changed there.
+        // A write to the status subresource cannot change the spec.
         if part != "status" {
             self.check(new, Some(old), errors);
         }
@@ -268,8 +267,8 @@ impl Strategy for Job {
     }
 }
 
-/// A Job selects its pods by its own UID, unless its author selects by hand. A Job without labels of its own (`labelled`)
-/// has those of its pods.
+/// Generates the selector and pod labels from the Job's UID and name. Unless the request gave the Job labels of its own
+/// (`labelled`), the Job gets these labels too.
 fn generate_selector(object: &mut Value, labelled: bool) {
     let uid = text(object, "/metadata/uid").to_owned();
     let name = text(object, "/metadata/name").to_owned();
@@ -305,7 +304,7 @@ fn generate_selector(object: &mut Value, labelled: bool) {
 
 struct CronJob;
 
-/// The names of its Jobs have eleven characters more.
+/// Leaves 11 of the 63 characters for the suffix of the Job names.
 const LONGEST_NAME: usize = 52;
 
 impl Strategy for CronJob {

@@ -1,4 +1,4 @@
-//! `certificates.k8s.io/v1`: CertificateSigningRequest. Its spec never changes; who asks is written by the server.
+//! `certificates.k8s.io/v1`: CertificateSigningRequest. The spec is immutable, and the server fills in the requesting user.
 
 pub(crate) mod signer;
 mod validation;
@@ -20,7 +20,6 @@ use crate::{
     print, status,
 };
 
-/// CertificateSigningRequest.
 pub fn kinds() -> Vec<Kind> {
     vec![Kind {
         short_names: &["csr"],
@@ -52,16 +51,19 @@ fn columns() -> Vec<Column> {
         shown(
             "SignerName",
             "string",
-            "Who is asked to sign.",
+            "The requested signer.",
             |object, _| text(object, "/spec/signerName").into(),
         ),
-        shown("Requestor", "string", "Who asks.", |object, _| {
-            text(object, "/spec/username").into()
-        }),
+        shown(
+            "Requestor",
+            "string",
+            "The requesting user.",
+            |object, _| text(object, "/spec/username").into(),
+        ),
         shown(
             "RequestedDuration",
             "string",
-            "For how long.",
+            "The requested validity period of the certificate.",
             |object, _| match at(object, "/spec/expirationSeconds").as_i64() {
                 Some(seconds) => print::duration(seconds).into(),
                 None => print::NONE.into(),
@@ -70,7 +72,7 @@ fn columns() -> Vec<Column> {
         shown(
             "Condition",
             "string",
-            "What was decided, and whether it was issued.",
+            "The approval state, and whether a certificate was issued.",
             |object, _| condition(object).into(),
         ),
     ]
@@ -99,20 +101,20 @@ fn condition(object: &Value) -> String {
     words.join(",")
 }
 
-/// Approving and denying: writes the conditions and nothing else.
+/// Handles the `approval` subresource, which writes only the conditions.
 fn approval(ctx: &RequestContext, body: &Value, stored: &Value) -> Result<Value, Failure> {
     let mut object = stored.clone();
     let conditions = &body["status"]["conditions"];
     match child(&mut object, "status") {
         Some(status) if conditions.is_null() => drop_field(status, "conditions"),
         Some(status) => status["conditions"] = conditions.clone(),
-        None => return Err(Failure::bad_request("status is no object")),
+        None => return Err(Failure::bad_request("status must be an object")),
     }
     date(&mut object, stored, ctx.now);
     Ok(object)
 }
 
-/// Writes down when conditions were told, where their author does not say.
+/// Defaults `lastUpdateTime` and `lastTransitionTime` of each condition.
 fn date(new: &mut Value, old: &Value, now: Timestamp) {
     let now = evenkeel_shared::condition::whole_second(now).to_string();
     for condition in each(&mut new["status"], "conditions") {
@@ -136,7 +138,7 @@ struct Request;
 impl Strategy for Request {
     fn prepare_create(&self, ctx: &RequestContext, object: &mut Value) -> Result<(), Failure> {
         let Some(spec) = child(object, "spec") else {
-            return Err(Failure::bad_request("spec is no object"));
+            return Err(Failure::bad_request("spec must be an object"));
         };
         for field in ["username", "uid", "groups", "extra"] {
             drop_field(spec, field);
@@ -161,7 +163,7 @@ impl Strategy for Request {
         new: &mut Value,
         old: &Value,
     ) -> Result<(), Failure> {
-        // Its parts change through paths of their own.
+        // The spec is immutable. Approval and status are written through their subresources.
         new["spec"] = old["spec"].clone();
         Ok(())
     }
@@ -220,11 +222,11 @@ mod tests {
         let denied = json!({"status": {"conditions": [{"type": "Denied", "status": "True"}]}});
         assert!(
             !validation::change(&denied, &next, true, false).is_empty(),
-            "a verdict stays"
+            "an approval must not be removed"
         );
         assert!(
             !validation::change(&next, &stored, false, true).is_empty(),
-            "who answers does not judge"
+            "the status subresource must not approve"
         );
     }
 }

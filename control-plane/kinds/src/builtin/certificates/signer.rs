@@ -1,11 +1,10 @@
-//! The names of who signs certificates: `example.com/signer-name`.
+//! Validates signer names, such as `example.com/signer-name`.
 
 use evenkeel_shared::validate::names;
 use serde_json::Value;
 
 use crate::field_errors::{Faults, Place};
 
-/// Checks the name of a signer.
 pub fn name(name: &str, at: Place<'_>, faults: &mut Faults) {
     const LONGEST_DOMAIN: usize = 253;
     const LONGEST: usize = LONGEST_DOMAIN + 1 + 253 + 63 + 1;
@@ -32,7 +31,7 @@ pub fn name(name: &str, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// Says what is wrong with the first label that is not well.
+/// Reports the errors of the first invalid dot-separated label.
 fn labels(part: &str, check: fn(&str) -> Vec<String>, at: Place<'_>, faults: &mut Faults) {
     let mut labels = part.split('.').map(|label| (label, check(label)));
     if let Some((label, wrong)) = labels.find(|(_, wrong)| !wrong.is_empty()) {

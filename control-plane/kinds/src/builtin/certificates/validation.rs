@@ -1,4 +1,4 @@
-//! What is wrong with a request for a certificate: alone, and when somebody judges it or answers it.
+//! Validates a CertificateSigningRequest, and updates through its `approval` and `status` subresources.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::{
     json::{items, list, text, word},
 };
 
-/// The conditions that are a verdict.
+/// The condition types that record an approver's decision.
 pub const VERDICTS: [&str; 2] = ["Approved", "Denied"];
 
 const USAGES: [&str; 23] = [
@@ -41,7 +41,7 @@ const USAGES: [&str; 23] = [
     "timestamping",
 ];
 
-/// What is wrong with a request.
+/// Validates the spec and the conditions.
 pub fn request(object: &Value) -> Vec<FieldError> {
     let (spec, at, mut faults) = (&object["spec"], Place::Root("spec"), Faults::default());
     let request = &spec["request"];
@@ -108,8 +108,8 @@ fn conditions(conditions: &Value, faults: &mut Faults) {
     });
 }
 
-/// What is wrong with a change: a verdict and a failure stay, `judges` tells whether a verdict may be given, and a
-/// certificate is issued once, by who `answers`.
+/// Validates an update. Approved, Denied and Failed conditions cannot be removed. Adding a decision needs `may_approve`.
+/// Setting the certificate needs `may_issue`, and is allowed only once.
 pub fn change(new: &Value, old: &Value, judges: bool, answers: bool) -> Vec<FieldError> {
     let (mut faults, at) = (Faults::default(), Place::Root("status.conditions"));
     let of = |object: &Value, type_: &str| {

@@ -1,4 +1,4 @@
-//! Binding: a pod is given its node, by `pods/NAME/binding` or by the older `bindings`.
+//! Binding: assigns a pod to a node, through `pods/NAME/binding` or the older `bindings` resource.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::{
     typed,
 };
 
-/// The kind `bindings`.
+/// Returns the `bindings` resource.
 pub fn kind() -> Kind {
     Kind {
         columns: Vec::new(),
@@ -27,7 +27,7 @@ pub fn kind() -> Kind {
     }
 }
 
-/// The part `pods/NAME/binding`.
+/// Returns the `pods/NAME/binding` subresource.
 pub fn part() -> Subresource {
     Subresource {
         name: "binding",
@@ -82,13 +82,13 @@ fn check(binding: &Value) -> Result<(), Failure> {
     let texts = found.iter().map(ToString::to_string).collect::<Vec<_>>();
     match &*texts {
         [] => Ok(()),
-        // The reference server does not say that the request is at fault.
+        // kube-apiserver reports these as internal errors, not as an invalid request.
         [one] => Err(Failure::bare_internal(one)),
         several => Err(Failure::bare_internal(format!("[{}]", several.join(", ")))),
     }
 }
 
-/// The pod with its node, or why it gets none.
+/// Returns the pod bound to the target node, or the reason why it cannot be bound.
 fn bound(ctx: &RequestContext, binding: &Value, mut pod: Value) -> Result<Value, String> {
     let name = text(&pod, "/metadata/name").to_owned();
     for (field, what) in [("uid", "UID"), ("resourceVersion", "ResourceVersion")] {

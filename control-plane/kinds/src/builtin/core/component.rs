@@ -1,4 +1,4 @@
-//! ComponentStatus: how the parts of a control plane are. Here they are one process, and it answers.
+//! ComponentStatus. All components run in this one process, so each is reported healthy whenever the server responds.
 
 use std::sync::Arc;
 
@@ -13,10 +13,9 @@ use crate::{
     json::{items, text},
 };
 
-/// What clients ask for: controllers, placement and the store.
+/// The component names that clients expect. They stand for the controllers, the store and placement.
 const NAMES: [&str; 3] = ["controller-manager", "etcd-0", "scheduler"];
 
-/// ComponentStatus.
 pub fn kind() -> Kind {
     Kind {
         short_names: &["cs"],
@@ -68,7 +67,7 @@ fn healthy(object: &Value) -> &Value {
         .unwrap_or(&Value::Null)
 }
 
-/// They are made of the system's namespace, which is always there: an answer that could read it says that all is well.
+/// Derives the statuses from the system namespace, which always exists. Being able to read it counts as healthy.
 struct Components;
 
 impl Derivation for Components {

@@ -29,7 +29,7 @@ pub fn columns() -> Vec<Column> {
     ]
 }
 
-/// The largest ConfigMap or Secret, in bytes of data.
+/// The maximum size of the data in a ConfigMap or Secret, in bytes.
 pub const MAX_DATA: usize = 1 << 20;
 
 pub struct ConfigMap;

@@ -1,4 +1,4 @@
-//! Eviction: a pod is deleted if its PodDisruptionBudget allows that.
+//! Eviction: deletes a pod if its PodDisruptionBudget allows it.
 
 use std::sync::Arc;
 
@@ -20,12 +20,12 @@ use crate::{
     typed,
 };
 
-/// Who changes a budget when a pod is evicted.
+/// The field manager of the PodDisruptionBudget update.
 const MANAGER: &str = "kube-apiserver";
-/// How many evictions a budget may have that nobody took note of.
+/// The maximum number of `disruptedPods` entries: evictions that the disruption controller has not yet confirmed.
 const MOST_DISRUPTED: usize = 2000;
 
-/// The part `pods/NAME/eviction`.
+/// Returns the `pods/NAME/eviction` subresource.
 pub fn part() -> Subresource {
     let kind = Kind {
         columns: Vec::new(),
@@ -81,7 +81,7 @@ async fn evict(
         precondition(name, "UID", uid.as_deref(), text(&pod, "/metadata/uid"))?;
         let stands = text(&pod, "/metadata/resourceVersion");
         precondition(name, "ResourceVersion", version.as_deref(), stands)?;
-        // Whatever happens to the pod from here on, its budget has been charged once.
+        // The budget is decremented at most once, even if the pod update is retried.
         if !is_counted && !is_over(&pod) {
             is_counted = charge(client, ctx, &pod, is_dry).await?;
         }
@@ -123,13 +123,13 @@ fn precondition(name: &str, what: &str, wanted: Option<&str>, stored: &str) -> R
     }
 }
 
-/// Whether nothing is disrupted by the end of a pod: it does not run yet, or no longer.
+/// Returns whether a pod can be evicted regardless of budgets: it is pending, finished or already terminating.
 fn is_over(pod: &Value) -> bool {
     ["Succeeded", "Failed", "Pending"].contains(&text(pod, "/status/phase"))
         || !at(pod, "/metadata/deletionTimestamp").is_null()
 }
 
-/// Takes one disruption from the pod's budget. Whether there was one to be charged.
+/// Decrements the allowed disruptions of the pod's budget. Returns whether the eviction counted against a budget.
 async fn charge(
     client: &Client,
     ctx: &RequestContext,
@@ -179,7 +179,7 @@ async fn charge(
     Err(pod_subresources::changing(text(pod, "/metadata/name")))
 }
 
-/// Whether a budget lets a pod go that is not ready, without counting it.
+/// Returns whether a budget allows an unready pod to be evicted without counting it.
 fn spares_unready(budget: &Value) -> bool {
     let (current, desired) = (
         number(budget, "/status/currentHealthy"),
@@ -189,7 +189,7 @@ fn spares_unready(budget: &Value) -> bool {
         || (current >= desired && desired > 0)
 }
 
-/// Whether a budget allows one more disruption.
+/// Returns an error unless the budget allows one more disruption.
 fn allowed(budget: &Value) -> Result<(), Failure> {
     let name = text(budget, "/metadata/name");
     let forbidden = |why: &str| Failure::forbidden("policy", "poddisruptionbudget", name, why);
@@ -234,7 +234,7 @@ fn allowed(budget: &Value) -> Result<(), Failure> {
     Err(refused(&why, 0))
 }
 
-/// The client is to come back.
+/// Returns the 429 error for an eviction that the client should retry.
 fn refused(why: &str, seconds: u32) -> Failure {
     let mut details = json!({"causes": [{"reason": "DisruptionBudget", "message": why}]});
     if seconds > 0 {
@@ -250,7 +250,7 @@ fn refused(why: &str, seconds: u32) -> Failure {
     failure
 }
 
-/// Says in the conditions of a budget that nothing is left of it.
+/// Sets the budget's DisruptionAllowed condition to False.
 fn exhausted(budget: &mut Value, ctx: &RequestContext) {
     let told = json!({
         "type": "DisruptionAllowed", "status": "False", "reason": "InsufficientPods", "message": "",

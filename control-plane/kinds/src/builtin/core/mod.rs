@@ -29,7 +29,6 @@ use crate::{
     status,
 };
 
-/// The kinds of the core group.
 pub fn kinds() -> Vec<Kind> {
     let plain = |kind, plural, singular| Kind {
         unconditional_update: true,
@@ -203,7 +202,7 @@ pub fn kinds() -> Vec<Kind> {
     ]
 }
 
-/// ServiceAccount, without its tokens.
+/// Returns the ServiceAccount kind without its `token` subresource.
 pub fn service_account() -> Kind {
     Kind {
         short_names: &["sa"],
@@ -221,7 +220,7 @@ pub fn service_account() -> Kind {
     }
 }
 
-/// A column that shows what is at a pointer.
+/// Returns a column that shows the value at a JSON pointer.
 fn pointer(
     name: &'static str,
     type_: &'static str,

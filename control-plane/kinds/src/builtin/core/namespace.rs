@@ -1,4 +1,4 @@
-//! Namespace: kept while it terminates, until its content is gone and its finalizers are taken out.
+//! Namespace. A deleted namespace stays Terminating until its content is deleted and its finalizers are removed.
 
 use evenkeel_api::{
     kind::{RequestContext, Strategy, Subresource, SubresourceKind},
@@ -14,7 +14,7 @@ use crate::{
 
 /// The label that carries a namespace's own name.
 const NAME_LABEL: &str = "kubernetes.io/metadata.name";
-/// What the namespace controller takes out when the content is gone.
+/// The finalizer that the namespace controller removes once the namespace is empty.
 const FINALIZER: &str = "kubernetes";
 /// Finalizers that need no domain.
 const STANDARD: [&str; 3] = [FINALIZER, "orphan", "foregroundDeletion"];
@@ -40,7 +40,7 @@ impl Strategy for Namespace {
         // A generated name is known only now.
         self.default(object);
         let Some(spec) = child(object, "spec") else {
-            return Err(Failure::bad_request("spec is no object"));
+            return Err(Failure::bad_request("spec must be an object"));
         };
         let mut finalizers = items(spec, "/finalizers").to_vec();
         if !finalizers.iter().any(|finalizer| finalizer == FINALIZER) {
@@ -116,7 +116,7 @@ impl Strategy for Namespace {
     }
 }
 
-/// Labels by which members judge the pods of a namespace.
+/// Validates the Pod Security Admission labels, which the member clusters enforce.
 fn security_levels(labels: &Value, faults: &mut Faults) {
     let place = Place::Root("metadata.labels");
     for mode in ["enforce", "audit", "warn"] {
@@ -142,7 +142,7 @@ fn security_levels(labels: &Value, faults: &mut Faults) {
     }
 }
 
-/// Writes `spec.finalizers`, and the metadata that comes with them.
+/// Returns the `finalize` subresource, which writes `spec.finalizers` and the metadata.
 pub fn finalize() -> Subresource {
     Subresource {
         name: "finalize",

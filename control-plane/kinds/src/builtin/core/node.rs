@@ -1,4 +1,4 @@
-//! Node: the simulated members have some; the control plane has none of its own.
+//! Node. Simulated member clusters use this kind; the control plane has no nodes of its own.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +23,7 @@ impl Strategy for Node {
 
     fn default(&self, object: &mut Value) {
         fill(object, "spec", json!({}));
-        // The first of its ranges has a field of its own, from when there was one.
+        // The legacy `podCIDR` field mirrors the first entry of `podCIDRs`.
         let spec = &mut object["spec"];
         let (first, all) = (spec["podCIDR"].clone(), list(&spec["podCIDRs"]).to_vec());
         match (first.as_str(), all.first()) {
@@ -63,7 +63,7 @@ impl Strategy for Node {
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
         let mut faults = Faults::default();
-        // The reference server looks at them a second time then.
+        // kube-apiserver validates the taints twice on update.
         taints(&new["spec"]["taints"], &mut faults);
         let at = Place::Root("spec");
         for (field, name) in [("podCIDRs", "podCIDR"), ("providerID", "providerID")] {

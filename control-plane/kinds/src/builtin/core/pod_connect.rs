@@ -1,5 +1,5 @@
-//! The parts of objects that only a node could answer. No pod runs here: what keeps each from an answer is said in the words
-//! of the reference server.
+//! The subresources that need a kubelet or a running pod: log, exec, attach, portforward and proxy. No pods run in the control
+//! plane, so each responds as kube-apiserver does when it cannot reach the target.
 
 use evenkeel_api::{
     kind::{Elsewhere, Parameters, Subresource, SubresourceKind},
@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::json::{items, text};
 
-/// Log, shell, ports and proxy.
+/// Returns the connect and log subresources of Pod.
 pub fn parts() -> [Subresource; 5] {
     let part = |name, part| Subresource {
         name,
@@ -26,7 +26,7 @@ pub fn parts() -> [Subresource; 5] {
     ]
 }
 
-/// What a kubelet would answer.
+/// Returns the `proxy` subresource of Node.
 pub fn of_node() -> Subresource {
     Subresource {
         name: "proxy",
@@ -34,7 +34,7 @@ pub fn of_node() -> Subresource {
     }
 }
 
-/// What the pods behind a service would answer.
+/// Returns the `proxy` subresource of Service.
 pub fn of_service() -> Subresource {
     Subresource {
         name: "proxy",
@@ -53,7 +53,7 @@ static NODE: Elsewhere = Elsewhere {
             let why = "no preferred addresses found; known addresses: []";
             return Err(Failure::bare_internal(why));
         }
-        Err(unreachable("nodes are not reached from here"))
+        Err(unreachable("the control plane does not proxy to nodes"))
     },
 };
 
@@ -121,7 +121,7 @@ static PROXY: Elsewhere = Elsewhere {
         if text(pod, "/status/podIP").is_empty() {
             return Err(Failure::bad_request("address not allowed"));
         }
-        Err(unreachable("pods do not run here"))
+        Err(unreachable("pods do not run in the control plane"))
     },
 };
 
@@ -130,7 +130,7 @@ fn stream(pod: &Value, parameters: Parameters<'_>) -> Result<(), Failure> {
     host(pod)
 }
 
-/// Where it runs.
+/// Returns the error for connecting to the pod's node, which is either unassigned or unknown.
 fn host(pod: &Value) -> Result<(), Failure> {
     match text(pod, "/spec/nodeName") {
         "" => Err(Failure::bad_request(format!(
@@ -141,12 +141,12 @@ fn host(pod: &Value) -> Result<(), Failure> {
     }
 }
 
-/// The reference server takes the node for a pod here.
+/// Returns NotFound for a node. kube-apiserver names the resource `pods` in this error.
 fn unknown_node(node: &str) -> Failure {
     Failure::not_found("", "pods", node)
 }
 
-/// The container that is asked for, or the only one, has to be there.
+/// Checks that the requested container exists or, if none is named, that the pod has exactly one.
 fn container(pod: &Value, parameters: Parameters<'_>) -> Result<(), Failure> {
     let pod_name = text(pod, "/metadata/name");
     let names = |list: &str| {

@@ -1,4 +1,4 @@
-//! What a client may say of how a pod fares: the kubelet of a member, or somebody who plays one.
+//! Defaults and validates updates of a pod's status, which a kubelet or a simulated one sends.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
@@ -9,7 +9,7 @@ use crate::{
     json::{fill, list, number, word},
 };
 
-/// Fills in what a status may leave out and keeps.
+/// Carries over `qosClass` and the `observedGeneration` fields from the stored status if the update omits them.
 pub fn complete(new: &mut Value, old: &Value) {
     let (before, Some(status)) = (&old["status"], new.get_mut("status")) else {
         return;
@@ -35,7 +35,7 @@ pub fn complete(new: &mut Value, old: &Value) {
     }
 }
 
-/// Finds what is wrong with a change of a pod's status.
+/// Validates an update of a pod's status.
 pub fn change(new: &Value, old: &Value, faults: &mut Faults) {
     let (status, before, at) = (&new["status"], &old["status"], Place::Root("status"));
     conditions(status, at, faults);
@@ -96,7 +96,7 @@ fn conditions(status: &Value, at: Place<'_>, faults: &mut Faults) {
     );
 }
 
-/// Whether a container that ended so may run again.
+/// Returns whether the restart policy and rules allow a terminated container to run again.
 fn restarts(spec: &Value, containers: &str, ended: &Value) -> bool {
     let all = ["initContainers", "containers"];
     let mut rules = all
@@ -135,7 +135,7 @@ fn restarts(spec: &Value, containers: &str, ended: &Value) -> bool {
     }
 }
 
-/// The claims that were made for a pod are some of those that it asks for.
+/// Checks that each of `resourceClaimStatuses` matches a distinct entry in `spec.resourceClaims`.
 fn claims(pod: &Value, at: Place<'_>, faults: &mut Faults) {
     let mut names = BTreeSet::new();
     each(&pod["status"]["resourceClaimStatuses"], at, |claim, at| {
@@ -154,7 +154,7 @@ fn claims(pod: &Value, at: Place<'_>, faults: &mut Faults) {
     });
 }
 
-/// Where the pod and its host are reached: one address of each family.
+/// Validates `podIPs` and `hostIPs`, which may have one address per IP family.
 fn addresses(status: &Value, at: Place<'_>, faults: &mut Faults) {
     let of_host = list(&status["hostIPs"]);
     if let Some(first) = of_host

@@ -1,4 +1,4 @@
-//! The parts of a Pod that change what no update may: containers that are added to look at it, and its resources.
+//! The `ephemeralcontainers` and `resize` subresources of Pod, which change fields that a plain update may not.
 
 use std::sync::Arc;
 
@@ -18,15 +18,15 @@ use crate::{
     json::{changed_fields, child, drop_field, items, keep, list, text, word},
 };
 
-/// How often a change is tried again when others come in between.
+/// The maximum number of attempts at a write that conflicts.
 pub const ATTEMPTS: usize = 16;
 
-/// Containers for debugging.
+/// The subresource that adds debug containers.
 pub const EPHEMERAL: &str = "ephemeralcontainers";
-/// Resources while it runs.
+/// The subresource that resizes a pod in place.
 pub const RESIZE: &str = "resize";
 
-/// Both.
+/// Returns both subresources.
 pub fn parts() -> [Subresource; 2] {
     [
         Subresource {
@@ -40,23 +40,23 @@ pub fn parts() -> [Subresource; 2] {
     ]
 }
 
-/// Pods as they are served.
+/// Looks up the Pod kind in the server's registry.
 pub fn served(client: &Client) -> Result<Arc<Kind>, Failure> {
     let table = client.server().registry().table();
     let kind = table.find_kind("", "Pod").cloned();
     kind.ok_or_else(|| Failure::internal("pods are not served"))
 }
 
-/// The failure of a change to a pod that others change all the time.
+/// Returns the Conflict error for when all attempts to write a pod have conflicted.
 pub fn changing(name: &str) -> Failure {
     Failure::new(
         StatusCode::CONFLICT,
         "Conflict",
-        format!("the pod \"{name}\" changes too fast, please try again"),
+        format!("too many conflicting updates to pod \"{name}\"; please try again"),
     )
 }
 
-/// Puts a condition into a status. Its time is that of the last change from one status to another.
+/// Adds or replaces a status condition. `lastTransitionTime` changes only if the condition's status changes.
 pub fn set_condition(object: &mut Value, now: Timestamp, mut told: Value) {
     let Some(status) = child(object, "status") else {
         return;
@@ -86,13 +86,13 @@ fn with_ephemeral(body: &Value, stored: &Value) -> Value {
     pod
 }
 
-/// The containers of a pod, with those that are done before it starts.
+/// The container lists that a resize may change.
 const CONTAINERS: [&str; 2] = ["containers", "initContainers"];
 
 fn resized(body: &Value, stored: &Value) -> Value {
     let mut pod = stored.clone();
     if !are_in_order(&body["spec"], &stored["spec"]) {
-        // What is wrong with that is found by the check.
+        // `check_resize` rejects the renamed or reordered containers.
         for field in CONTAINERS {
             keep(&mut pod["spec"], &body["spec"], field);
         }
@@ -122,7 +122,7 @@ fn are_in_order(new: &Value, old: &Value) -> bool {
     })
 }
 
-/// What is wrong with a change of ephemeral containers: those that are there stay as they are.
+/// Rejects changes to existing ephemeral containers, and their removal.
 pub fn check_ephemeral(new: &Value, old: &Value, faults: &mut Faults) {
     let (place, added) = (
         Place::Root("spec.ephemeralContainers"),
@@ -150,7 +150,7 @@ pub fn check_ephemeral(new: &Value, old: &Value, faults: &mut Faults) {
     }
 }
 
-/// What is wrong with a change of resources: cpu and memory alone may be others, and the pod stays of its class.
+/// Validates a resize: only CPU and memory may change, and the QoS class must stay the same.
 pub fn check_resize(new: &Value, old: &Value, faults: &mut Faults) {
     let at = Place::Root("spec");
     let class = text(old, "/status/qosClass");

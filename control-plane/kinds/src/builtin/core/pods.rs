@@ -20,7 +20,7 @@ use crate::{
     print,
 };
 
-/// The fields that pods are selected by.
+/// The fields that a field selector on pods may use.
 pub const SELECTABLE: &[&str] = &[
     "spec.hostNetwork",
     "spec.nodeName",
@@ -83,7 +83,7 @@ impl Strategy for Pod {
         new: &mut Value,
         old: &Value,
     ) -> Result<(), Failure> {
-        // What was added when it was made is added to a body that does not have it.
+        // Restores the fields that were added on create if the update omits them.
         if let Some(spec) = child(new, "spec") {
             tolerate(spec);
             for field in ["priority", "preemptionPolicy"] {
@@ -145,7 +145,7 @@ impl Strategy for Pod {
     }
 }
 
-/// A pod outlives a short failure of its node, unless it says how long it does.
+/// Adds the default 300 s tolerations for not-ready and unreachable nodes, unless the pod has its own.
 fn tolerate(spec: &mut Value) {
     for key in [
         "node.kubernetes.io/not-ready",
@@ -167,7 +167,7 @@ fn tolerate(spec: &mut Value) {
     }
 }
 
-/// The quality of service that a pod gets by its requests and limits of cpu and memory.
+/// Returns the pod's QoS class, from its CPU and memory requests and limits.
 pub fn qos_class(object: &Value) -> &'static str {
     let containers = items(object, "/spec/containers")
         .iter()
@@ -240,7 +240,7 @@ fn or_none(object: &Value, pointer: &str) -> Value {
     print::or(text(object, pointer), print::NONE).into()
 }
 
-/// Init containers that go on running beside the others.
+/// Returns the names of the sidecars: init containers with `restartPolicy: Always`.
 fn sidecars(object: &Value) -> Vec<&str> {
     items(object, "/spec/initContainers")
         .iter()
@@ -249,12 +249,12 @@ fn sidecars(object: &Value) -> Vec<&str> {
         .collect()
 }
 
-/// Whether its init containers are done, so that the others count.
+/// Returns whether the pod's init containers are done.
 fn is_initialized(object: &Value) -> bool {
     initializing(object).is_none() || is_true(object, "Initialized")
 }
 
-/// The containers that are ready, of all that go on running.
+/// Formats the Ready column: ready containers / all containers, including sidecars.
 fn ready(object: &Value) -> String {
     let sidecars = sidecars(object);
     let total = items(object, "/spec/containers").len() + sidecars.len();
@@ -285,7 +285,7 @@ fn ready(object: &Value) -> String {
     format!("{}/{total}", beside.count() + up)
 }
 
-/// Restarts of the containers that count: while a pod initializes, those of its init containers.
+/// Formats the Restarts column. While the pod initializes, it counts the restarts of the init containers.
 fn restarts(object: &Value, now: Timestamp) -> String {
     let (sidecars, is_initialized) = (sidecars(object), is_initialized(object));
     let init = items(object, "/status/initContainerStatuses").iter();
@@ -317,12 +317,12 @@ fn restarts(object: &Value, now: Timestamp) -> String {
     }
 }
 
-/// How many init containers have begun: the one that is not done is the last.
+/// Returns how many init containers have started, including the unfinished one, or `usize::MAX` if all are done.
 fn begun(object: &Value) -> usize {
     initializing(object).map_or(usize::MAX, |(place, _)| place + 1)
 }
 
-/// The init container that is not done, by its place, and why.
+/// Returns the index and status text of the first unfinished init container.
 fn initializing(object: &Value) -> Option<(usize, String)> {
     let total = items(object, "/spec/initContainers").len();
     let sidecars = sidecars(object);
@@ -373,7 +373,7 @@ fn pod_status(object: &Value) -> String {
         reason = "SchedulingGated".into();
     }
     let initializing = initializing(object);
-    // A pod that was initialized once may say otherwise of its init containers: its own are what counts.
+    // Once the pod is Initialized, the state of its regular containers overrides this reason.
     if let Some((_, why)) = initializing {
         reason = why;
     }

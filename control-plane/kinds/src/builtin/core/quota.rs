@@ -1,4 +1,4 @@
-//! ResourceQuota and LimitRange: what a namespace may use, and a pod or a claim in it.
+//! ResourceQuota and LimitRange.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::{
     json::{at, child, drop_nothing, fill, list, pairs, word},
 };
 
-/// What is used of what is allowed: `pods: 2/10, cpu: 1/4`.
+/// Returns the ResourceQuota columns, which show used/hard pairs: `pods: 2/10, cpu: 1/4`.
 pub fn columns() -> Vec<Column> {
     vec![
         shown(
@@ -48,7 +48,7 @@ fn used(object: &Value, limits: bool) -> String {
 
 pub struct ResourceQuota;
 
-/// What may be counted of pods, and of claims, by scope.
+/// The resources that a quota with a pod scope, or with a claim scope, may limit.
 const OF_PODS: [&str; 7] = [
     "cpu",
     "limits.cpu",
@@ -60,7 +60,7 @@ const OF_PODS: [&str; 7] = [
 ];
 const OF_CLAIMS: [&str; 2] = ["persistentvolumeclaims", "requests.storage"];
 
-/// The scopes, and what may be counted in each.
+/// The quota scopes, each with the resources that it may limit.
 const SCOPES: [(&str, &[&str]); 7] = [
     ("BestEffort", &["pods"]),
     ("CrossNamespacePodAffinity", &OF_PODS),
@@ -71,7 +71,7 @@ const SCOPES: [(&str, &[&str]); 7] = [
     ("VolumeAttributesClass", &OF_CLAIMS),
 ];
 
-/// What the quota of a namespace counts.
+/// The standard quota resource names.
 const COUNTED: [&str; 19] = [
     "configmaps",
     "cpu",
@@ -171,7 +171,7 @@ fn hard(amounts: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// What is to be counted and cannot be in a scope.
+/// Returns the standard resources in `hard` that `scope` does not support.
 fn misplaced<'v>(hard: &'v Value, scope: &str) -> Vec<&'v String> {
     let Some((_, counted)) = SCOPES.iter().find(|(name, _)| *name == scope) else {
         return Vec::new();
@@ -191,7 +191,7 @@ fn conflict(scopes: &BTreeSet<&str>) -> bool {
     .any(|(one, other)| scopes.contains(one) && scopes.contains(other))
 }
 
-/// Scopes that are selected by their values.
+/// Validates `scopeSelector`.
 fn selector(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     let parts = &spec["scopeSelector"]["matchExpressions"];
     for part in list(parts) {
@@ -242,7 +242,7 @@ fn selector(spec: &Value, at: Place<'_>, faults: &mut Faults) {
 
 pub struct LimitRange;
 
-/// The amounts of a limit.
+/// The resource lists of a LimitRange item.
 const AMOUNTS: [&str; 5] = [
     "max",
     "min",
@@ -251,15 +251,15 @@ const AMOUNTS: [&str; 5] = [
     "maxLimitRequestRatio",
 ];
 
-/// Two amounts of which one may not be greater than the other.
+/// A rule that the quantity in the field `lower` must not exceed the one in `upper`.
 struct Relation {
     lower: &'static str,
     upper: &'static str,
-    /// How a text calls them.
+    /// The names of both fields in the error message.
     words: (&'static str, &'static str),
-    /// The field that is said to be wrong.
+    /// The field at which the error is reported.
     at: &'static str,
-    /// Which of both is shown there.
+    /// Whether the error shows the upper value instead of the lower one.
     shows_upper: bool,
 }
 
@@ -352,7 +352,7 @@ impl Strategy for LimitRange {
     }
 }
 
-/// Fills in the amounts of a field from another one.
+/// Defaults the quantities in `field` from those in `source`.
 fn inherit(limit: &mut Value, field: &str, source: &str) {
     let Value::Object(amounts) = limit[source].clone() else {
         return;

@@ -1,4 +1,4 @@
-//! What may be said of a claim: how large it is, and how it grows.
+//! Validates the status of a PersistentVolumeClaim: its capacity and the progress of a volume expansion.
 
 use evenkeel_shared::{quantity::Quantity, validate::names};
 use serde_json::Value;
@@ -8,7 +8,7 @@ use crate::{
     json::word,
 };
 
-/// How far a claim that grows has come.
+/// The states of a volume expansion.
 const STAGES: [&str; 5] = [
     "ControllerResizeInProgress",
     "ControllerResizeInfeasible",
@@ -17,7 +17,6 @@ const STAGES: [&str; 5] = [
     "NodeResizePending",
 ];
 
-/// Finds what is wrong with the status of a claim.
 pub fn status(status: &Value, faults: &mut Faults) {
     let at = Place::Root("status");
     let place = at.field("capacity");
@@ -53,7 +52,7 @@ fn positive(amount: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// Claims have storage, and what others than Kubernetes name.
+/// Validates a resource name, which must be `storage` or a name outside Kubernetes' domains.
 fn resource(name: &str, at: Place<'_>, faults: &mut Faults) {
     let wrong = names::qualified_name(name);
     let is_native = !name.contains('/') || name.contains("kubernetes.io/");

@@ -1,4 +1,4 @@
-//! Secret: `stringData` goes into `data`, types have keys that they need, and its contents never appear in an error.
+//! Secret: merges `stringData` into `data` and checks the keys that each type requires. Values never appear in an error.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use evenkeel_api::{
@@ -142,7 +142,7 @@ impl Strategy for Secret {
     }
 }
 
-/// Every value is base64.
+/// Checks that every value in `data` is base64.
 fn decodable(object: &Value) -> Result<(), Failure> {
     for (_, value) in pairs(object, "/data") {
         if let Err(error) = STANDARD.decode(value) {
@@ -171,7 +171,7 @@ fn json_document(object: &Value, key: &str) -> Option<FieldError> {
     if is_document && matches!(first, Some(b'{' | b'n')) {
         return None;
     }
-    // A decoder's own words would name a character of it.
+    // The JSON parser's own error could reveal part of the secret.
     Some(FieldError::invalid(
         path,
         &"<secret contents redacted>".into(),

@@ -1,4 +1,4 @@
-//! PersistentVolumeClaim and PersistentVolume, as templates.
+//! PersistentVolumeClaim and PersistentVolume, as resource templates.
 
 use evenkeel_api::{
     kind::{Column, RequestContext, Strategy},
@@ -147,7 +147,7 @@ fn phase(object: &Value) -> Value {
     }
 }
 
-/// Shown only when the claim is bound to a volume.
+/// Returns `shown` if the claim is bound to a volume, and otherwise an empty cell.
 fn bound(object: &Value, shown: &str) -> Value {
     if text(object, "/spec/volumeName").is_empty() {
         "".into()
@@ -228,8 +228,8 @@ impl Strategy for Claim {
     }
 }
 
-/// The spec of a claim with what may change as it was. Its volume is named once; a class may be given to one that had
-/// none; a bound claim may ask for more.
+/// Returns the new spec with all permitted changes reverted. `volumeName` and `storageClassName` may be set once, and a bound
+/// claim may change its storage request and `volumeAttributesClassName`.
 fn following(new: &Value, old: &Value, is_bound: bool) -> Value {
     let mut spec = new.clone();
     if text(old, "/volumeName").is_empty() {
@@ -248,8 +248,8 @@ fn following(new: &Value, old: &Value, is_bound: bool) -> Value {
     spec
 }
 
-/// Where the content of a new claim comes from is said in two fields: the older one knows claims and snapshots alone,
-/// and loses everything else.
+/// Synchronizes `dataSource` and `dataSourceRef` on create. A lone `dataSource` is dropped unless it refers to a
+/// PersistentVolumeClaim or a VolumeSnapshot.
 fn settle_source(spec: &mut Value) {
     const SNAPSHOTS: &str = "snapshot.storage.k8s.io";
     let (older, newer) = (spec["dataSource"].clone(), spec["dataSourceRef"].clone());
@@ -381,7 +381,7 @@ impl Strategy for Volume {
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
         let (was, is, mut faults) = (&old["spec"], &new["spec"], Faults::default());
         let mut source = source_of(is);
-        // A secret for growing may come later.
+        // The secret for volume expansion may be added after creation.
         if was["csi"]["controllerExpandSecretRef"].is_null()
             && let Some(csi) = source.get_mut("csi")
         {
@@ -414,7 +414,7 @@ impl Strategy for Volume {
     }
 }
 
-/// The part of a volume's spec that says where it is.
+/// Returns the volume source fields of a PersistentVolume's spec.
 fn source_of(spec: &Value) -> Value {
     let fields = spec.as_object().into_iter().flatten();
     let source = fields.filter(|(name, _)| !NO_SOURCES.contains(&name.as_str()));
@@ -423,7 +423,7 @@ fn source_of(spec: &Value) -> Value {
         .collect()
 }
 
-/// Fields of a volume that do not say where it is.
+/// The fields of a PersistentVolume's spec that are not a volume source.
 const NO_SOURCES: [&str; 9] = [
     "accessModes",
     "capacity",

@@ -1,5 +1,5 @@
-//! `flowcontrol.apiserver.k8s.io/v1`: FlowSchema and PriorityLevelConfiguration, as templates. This server shares itself out
-//! by other rules.
+//! `flowcontrol.apiserver.k8s.io/v1`: FlowSchema and PriorityLevelConfiguration, as resource templates. They do not affect the
+//! control plane, which has its own priority levels.
 
 mod requests;
 
@@ -17,7 +17,6 @@ use crate::{
     print, status,
 };
 
-/// Both.
 pub fn kinds() -> Vec<Kind> {
     let of = |kind, plural, singular| Kind {
         scope: KindScope::Cluster,
@@ -128,14 +127,14 @@ fn level_columns() -> Vec<Column> {
     ]
 }
 
-/// A number that stands for an absent one when it is 0.
+/// Defaults a number that is absent or 0.
 fn fill_zero(of: &mut Value, field: &str, value: i64) {
     if number(of, &format!("/{field}")) == 0 {
         of[field] = value.into();
     }
 }
 
-/// Conditions are told apart, and have a type.
+/// Checks that each condition has a unique, non-empty type.
 fn conditions(object: &Value, errors: &mut Vec<FieldError>) {
     let (mut faults, mut types) = (Faults::default(), BTreeSet::new());
     let place = Place::Root("status.conditions");
@@ -258,7 +257,7 @@ impl Strategy for Level {
     }
 }
 
-/// How much of the server a level has, and lends.
+/// Validates `nominalConcurrencyShares` and `lendablePercent`.
 fn shares(level: &Value, at: Place<'_>, faults: &mut Faults) {
     let shares = number(level, "/nominalConcurrencyShares");
     if shares < 0 {
@@ -269,7 +268,7 @@ fn shares(level: &Value, at: Place<'_>, faults: &mut Faults) {
     faults.within(at.field("lendablePercent"), lent, 0, 100);
 }
 
-/// The bits of a hash that dealing hands out of a deck of queues may take.
+/// The maximum number of hash bits that shuffle sharding may use.
 const HASH_BITS: f64 = 60.0;
 
 fn limited(limited: &Value, at: Place<'_>, faults: &mut Faults) {

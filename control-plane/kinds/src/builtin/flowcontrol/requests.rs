@@ -1,4 +1,4 @@
-//! Whose requests a FlowSchema is about, and which.
+//! Validates a FlowSchema's rules, which match subjects and requests.
 
 use evenkeel_shared::validate::names;
 use serde_json::Value;
@@ -20,7 +20,6 @@ const VERBS: [&str; 9] = [
     "watch",
 ];
 
-/// Finds what is wrong with one rule.
 pub fn rule(rule: &Value, at: Place<'_>, faults: &mut Faults) {
     if list(&rule["subjects"]).is_empty() {
         let why = "subjects must contain at least one value";
@@ -89,7 +88,7 @@ fn subject(subject: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// Whether a list has a star, which stands alone. An empty one is wrong too, and needs no other look.
+/// Rejects an empty list, and `*` beside other values. Returns `true` if the list is empty or has `*`, and needs no more checks.
 fn is_star(values: &Value, why: &str, others: &str, at: Place<'_>, faults: &mut Faults) -> bool {
     let all = list(values);
     if all.is_empty() {

@@ -121,7 +121,7 @@ fn path(path: &Value, at: Place<'_>, faults: &mut Faults) {
     backend(&path["backend"], at.field("backend"), faults);
 }
 
-/// Where a path leads: a service's port, or a resource.
+/// Validates a backend, which is either a Service port or a resource.
 fn backend(backend: &Value, at: Place<'_>, faults: &mut Faults) {
     let (service, resource) = (&backend["service"], &backend["resource"]);
     match (service.is_null(), resource.is_null()) {
@@ -150,7 +150,7 @@ fn backend(backend: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// An object of any kind, by its group, kind and name.
+/// Validates a reference to an object by API group, kind and name.
 fn reference(reference: &Value, at: Place<'_>, faults: &mut Faults) {
     if let Some(group) = reference["apiGroup"].as_str() {
         faults.subdomain(at.field("apiGroup"), group);
@@ -163,7 +163,7 @@ fn reference(reference: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// The host of a rule: a name, and no address.
+/// Validates a rule's host, which must be a DNS name and not an IP address.
 fn host(name: &str, at: Place<'_>, faults: &mut Faults) {
     if name.is_empty() {
         return;
@@ -174,7 +174,7 @@ fn host(name: &str, at: Place<'_>, faults: &mut Faults) {
     host_name(name, at, faults);
 }
 
-/// A name, or one with a star for its first part.
+/// Validates a DNS name that may start with `*.`.
 fn host_name(name: &str, at: Place<'_>, faults: &mut Faults) {
     if !name.contains('*') {
         faults.subdomain(at, name);

@@ -1,5 +1,5 @@
-//! `networking.k8s.io/v1` and `discovery.k8s.io/v1`: Ingress, IngressClass, NetworkPolicy, EndpointSlice, addresses of
-//! services.
+//! `networking.k8s.io/v1` and `discovery.k8s.io/v1`: Ingress, IngressClass, NetworkPolicy, IPAddress, ServiceCIDR and
+//! EndpointSlice.
 
 mod ingress;
 mod policy;
@@ -18,7 +18,6 @@ use crate::{
     print, status,
 };
 
-/// The kinds of both groups.
 pub fn kinds() -> Vec<Kind> {
     let mut kinds = vec![
         Kind {
@@ -156,7 +155,7 @@ fn hosts(object: &Value) -> String {
     }
 }
 
-/// The addresses of a load balancer, each once.
+/// Joins the load balancer's addresses, sorted and deduplicated.
 pub fn load_balancer(object: &Value) -> String {
     let mut addresses = items(object, "/status/loadBalancer/ingress")
         .iter()
@@ -168,7 +167,7 @@ pub fn load_balancer(object: &Value) -> String {
     addresses.join(",")
 }
 
-/// `a,b,c + 2 more...`
+/// Formats a list as `a,b,c + 2 more...`.
 pub fn first_three(list: &[String], empty: &str) -> Value {
     match list {
         [] => empty.into(),

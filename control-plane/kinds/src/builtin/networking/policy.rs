@@ -1,4 +1,4 @@
-//! NetworkPolicy: which pods may speak with whom.
+//! NetworkPolicy.
 
 use evenkeel_api::kind::Strategy;
 use evenkeel_shared::field::FieldError;
@@ -18,7 +18,7 @@ pub struct NetworkPolicy;
 
 impl Strategy for NetworkPolicy {
     fn default(&self, object: &mut Value) {
-        // An empty list of rules denies, an absent one says nothing: they stay apart here.
+        // Empty lists are not dropped, so that an empty list of rules (deny all) stays distinct from an absent one.
         let Some(spec) = child(object, "spec") else {
             return;
         };

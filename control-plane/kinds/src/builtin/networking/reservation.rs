@@ -1,4 +1,4 @@
-//! Addresses of services: IPAddress and ServiceCIDR, as templates. Nothing is given out here.
+//! IPAddress and ServiceCIDR, as resource templates. The control plane allocates no addresses.
 
 use std::sync::Arc;
 
@@ -15,7 +15,6 @@ use crate::{
     validation::immutable,
 };
 
-/// Both.
 pub fn kinds() -> Vec<Kind> {
     let of = |kind, plural, singular| Kind {
         scope: KindScope::Cluster,
@@ -56,7 +55,7 @@ pub fn kinds() -> Vec<Kind> {
     ]
 }
 
-/// `services/NAMESPACE/NAME`
+/// Formats a parent reference as `services/NAMESPACE/NAME`.
 fn parent(reference: &Value) -> String {
     if reference.is_null() {
         return print::NONE.into();

@@ -113,7 +113,7 @@ impl Strategy for EndpointSlice {
     }
 
     fn check(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
-        // Endpoints that were taken before are not looked at again.
+        // Unchanged endpoints are not validated again.
         if old.is_none_or(|old| old["endpoints"] != new["endpoints"]) {
             errors.extend(endpoints(new));
         }

@@ -1,10 +1,10 @@
-//! Defaults of a pod's spec, as the reference server fills them in.
+//! kube-apiserver's defaults for pod specs.
 
 use serde_json::{Value, json};
 
 use crate::json::{child, each, fill, quantity, text, within, word};
 
-/// Fills in the template under `spec.template` of a workload.
+/// Defaults the pod template in the `template` field of a workload's spec.
 pub fn template(spec: &mut Value) {
     let Some(template) = child(spec, "template") else {
         return;
@@ -15,7 +15,7 @@ pub fn template(spec: &mut Value) {
     }
 }
 
-/// Fills in a Pod.
+/// Defaults a Pod, which gets more defaults than a pod template.
 pub fn pod(object: &mut Value) {
     let Some(spec) = child(object, "spec") else {
         return;
@@ -56,7 +56,7 @@ fn pod_spec(spec: &mut Value) {
     fill(spec, "dnsPolicy", "ClusterFirst");
     fill(spec, "securityContext", json!({}));
     fill(spec, "schedulerName", "default-scheduler");
-    // The older name of the field is kept beside the newer one.
+    // The deprecated `serviceAccount` field mirrors `serviceAccountName`.
     for (from, to) in [
         ("serviceAccountName", "serviceAccount"),
         ("serviceAccount", "serviceAccountName"),
@@ -117,7 +117,7 @@ fn handler(handler: &mut Value) {
     }
 }
 
-/// Whether an image's name can be read at all.
+/// Returns whether an image reference is well-formed.
 fn is_readable(image: &str) -> bool {
     let path = image.split('@').next().unwrap_or_default();
     let last = path.rsplit('/').next().unwrap_or_default();
@@ -129,7 +129,7 @@ fn is_readable(image: &str) -> bool {
         && !name.bytes().any(|byte| byte.is_ascii_uppercase())
 }
 
-/// An image without a tag, or tagged `latest`, is pulled each time.
+/// Returns the default pull policy: `Always` for an image that has no tag or the tag `latest`, and no digest.
 fn pull_policy(image: &str) -> &'static str {
     if !is_readable(image) {
         return "IfNotPresent";
@@ -142,7 +142,7 @@ fn pull_policy(image: &str) -> &'static str {
     if moving { "Always" } else { "IfNotPresent" }
 }
 
-/// Writes amounts in their canonical form; what is no amount stays, for validation to name.
+/// Rewrites the quantities of a resource list in canonical form. Invalid values are left for validation to report.
 pub fn canonical(amounts: &mut Value) {
     for amount in amounts
         .as_object_mut()

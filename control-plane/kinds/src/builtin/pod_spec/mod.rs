@@ -1,4 +1,4 @@
-//! What Pods and pod templates have in common: defaults and the rules that every template kind checks.
+//! Defaults, validation and warnings for the pod spec, shared by Pod and every kind that has a pod template.
 
 mod defaults;
 mod paths;

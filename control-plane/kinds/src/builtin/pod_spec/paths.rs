@@ -1,4 +1,4 @@
-//! Files that lie on each other in one volume of a pod.
+//! Warns about overlapping file paths within one volume of a pod.
 
 use std::rc::Rc;
 
@@ -6,11 +6,11 @@ use serde_json::Value;
 
 use crate::json::{list, word};
 
-/// Each file is compared with each other: so many of a volume are looked at, until a pod has so many warnings.
+/// Files are compared pairwise, so both the files per volume and the warnings per pod are capped.
 const MOST_FILES: usize = 1000;
 const MOST_WARNINGS: usize = 100;
 
-/// A file of a volume: its path, and what it comes from where a volume has several sources.
+/// A file in a volume. `source` is set only for a projected volume.
 struct File<'v> {
     path: &'v str,
     source: Rc<str>,
@@ -24,7 +24,7 @@ impl File<'_> {
         }
     }
 
-    /// Whether both are the same, or one lies in the other.
+    /// Returns whether the paths are equal or one is inside the other.
     fn meets(&self, other: &Self) -> bool {
         let within = |inner: &str, outer: &str| {
             let rest = inner.strip_prefix(outer);
@@ -51,7 +51,7 @@ fn files<'v>(items: &'v Value, source: &str) -> Vec<File<'v>> {
         .collect()
 }
 
-/// Warnings about the files of one volume.
+/// Appends the warnings for one volume.
 pub fn overlaps(volume: &Value, texts: &mut Vec<String>) {
     let name = word(&volume["name"]);
     let (map, secret) = (&volume["configMap"], &volume["secret"]);
@@ -97,7 +97,7 @@ pub fn overlaps(volume: &Value, texts: &mut Vec<String>) {
     }
 }
 
-/// The files of one source of a projected volume.
+/// Returns the files of one source of a projected volume.
 fn projected(source: &Value) -> Vec<File<'_>> {
     let named = |what: &str, name: &Value| format!("{what} {:?}", word(name));
     let (map, secret) = (&source["configMap"], &source["secret"]);

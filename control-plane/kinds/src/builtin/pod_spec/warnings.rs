@@ -1,4 +1,4 @@
-//! What the reference server warns of in pods and pod templates.
+//! kube-apiserver's warnings for pods and pod templates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use crate::{
     json::{list, number, quantity, word},
 };
 
-/// Labels of nodes that have others in their place.
+/// Deprecated node labels, each with its warning.
 const OLD_LABELS: [(&str, &str); 8] = [
     (
         "beta.kubernetes.io/arch",
@@ -45,7 +45,7 @@ const OLD_LABELS: [(&str, &str); 8] = [
     ),
 ];
 
-/// Volumes that no longer work.
+/// Deprecated volume sources: the field, its name in the warning, and the warning.
 const OLD_VOLUMES: [(&str, &str, &str); 9] = [
     (
         "photonPersistentDisk",
@@ -94,7 +94,7 @@ const OLD_VOLUMES: [(&str, &str, &str); 9] = [
     ),
 ];
 
-/// Annotations that fields have taken the place of.
+/// Annotations that were replaced by fields.
 const OLD_ANNOTATIONS: [(&str, &str); 3] = [
     (
         "scheduler.alpha.kubernetes.io/critical-pod",
@@ -110,12 +110,12 @@ const OLD_ANNOTATIONS: [(&str, &str); 3] = [
     ),
 ];
 
-/// Annotations that profiles used to be in.
+/// The legacy seccomp and AppArmor profile annotations.
 const SECCOMP_POD: &str = "seccomp.security.alpha.kubernetes.io/pod";
 const SECCOMP_CONTAINER: &str = "container.seccomp.security.alpha.kubernetes.io/";
 const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
 
-/// A name that pods get theirs from, and that is no name for a host.
+/// Returns a warning if a name from which pod names or hostnames derive is not a DNS label.
 pub fn of_name(object: &Value, used_in: &str) -> Option<String> {
     let wrong = names::dns_label(word(&object["metadata"]["name"]));
     (!wrong.is_empty()).then(|| {
@@ -124,7 +124,7 @@ pub fn of_name(object: &Value, used_in: &str) -> Option<String> {
     })
 }
 
-/// Warnings about a pod or a template at `at`.
+/// Returns the warnings for the pod or pod template at `at`.
 pub fn warnings(pod: &Value, at: Place<'_>) -> Vec<String> {
     let mut texts = Vec::new();
     let (spec, place) = (&pod["spec"], at.field("spec"));
@@ -223,7 +223,7 @@ fn profile(at: Place<'_>) -> String {
     format!("{at}: non-functional in v1.27+; use the \"seccompProfile\" field instead")
 }
 
-/// Whether an AppArmor profile is the one that an annotation names.
+/// Returns whether an AppArmor profile equals the one that an annotation names.
 fn is_profile(profile: &Value, annotation: &str) -> bool {
     let (type_, local) = (word(&profile["type"]), &profile["localhostProfile"]);
     match annotation {
@@ -248,13 +248,13 @@ fn every_container<'v>(
     }
 }
 
-/// What has taken the place of a label of nodes, if anything has.
+/// Returns the warning for a deprecated node label.
 pub fn replaced(label: &str) -> Option<&'static str> {
     let found = OLD_LABELS.iter().find(|(old, _)| *old == label);
     found.map(|(_, why)| *why)
 }
 
-/// Where pods shall run.
+/// Warns about the node selector, node affinity and topology spread constraints.
 fn nodes(spec: &Value, at: Place<'_>, texts: &mut Vec<String>) {
     const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
     const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
@@ -325,7 +325,7 @@ fn nobody(at: Place<'_>) -> String {
     format!("{at}: a null labelSelector results in matching no pod")
 }
 
-/// Pods that a pod wants near it, or far.
+/// Warns about pod affinity and anti-affinity terms without a label selector.
 fn peers(affinity: &Value, at: Place<'_>, texts: &mut Vec<String>) {
     for kind in ["podAffinity", "podAntiAffinity"] {
         let (pods, at) = (&affinity[kind], at.field(kind));
@@ -349,7 +349,7 @@ fn peers(affinity: &Value, at: Place<'_>, texts: &mut Vec<String>) {
     }
 }
 
-/// Bytes are whole.
+/// Warns about fractional byte values in a container's resources.
 fn fractions(container: &Value, at: Place<'_>, texts: &mut Vec<String>) {
     let at = at.field("resources");
     for name in ["memory", "ephemeral-storage"] {
@@ -361,14 +361,14 @@ fn fractions(container: &Value, at: Place<'_>, texts: &mut Vec<String>) {
     }
 }
 
-/// Says that an amount of bytes is not whole.
+/// Returns a warning if a quantity of bytes is not an integer.
 pub fn fraction(amount: &Value, at: Place<'_>) -> Option<String> {
     let amount = quantity(amount)?;
     (amount.milli_value() % 1000 != 0)
         .then(|| format!("{at}: fractional byte value \"{amount}\" is invalid, must be an integer"))
 }
 
-/// Variables that an earlier one of the same name had.
+/// Warns about environment variables that hide an earlier one of the same name.
 fn hidden(variables: &Value, at: Place<'_>, texts: &mut Vec<String>) {
     let mut seen = BTreeSet::new();
     each(variables, at, |variable, at| {
@@ -376,7 +376,7 @@ fn hidden(variables: &Value, at: Place<'_>, texts: &mut Vec<String>) {
         if seen.insert(name) {
             return;
         }
-        // A variable that builds on the one before it is meant.
+        // A variable that extends its previous definition is intentional.
         let before = format!("$({name})");
         let builds_on = value.contains(&before) && value != before;
         if !builds_on || !variable["valueFrom"].is_null() {
@@ -387,17 +387,17 @@ fn hidden(variables: &Value, at: Place<'_>, texts: &mut Vec<String>) {
     });
 }
 
-/// With so many earlier ports of its number a port is compared: every pair is a warning.
+/// The number of earlier ports with the same number that a port is compared with. Each pair can produce a warning.
 const COMPARED_PORTS: usize = 8;
 
-/// A port of a container, and where it is.
+/// A container port and its field path.
 struct Port<'v> {
     on_host: i64,
     address: &'v str,
     at: String,
 }
 
-/// Whether no two ports have the same number or name and none has an address, as in nearly all pods.
+/// Returns whether all port numbers and names are unique and no port has a `hostIP`. This is the fast path for most pods.
 fn are_distinct(spec: &Value, at: Place<'_>) -> bool {
     let (mut numbers, mut names, mut distinct) = (BTreeSet::new(), BTreeSet::new(), true);
     every_container(spec, at, |container, _| {
@@ -411,7 +411,7 @@ fn are_distinct(spec: &Value, at: Place<'_>) -> bool {
     distinct
 }
 
-/// Ports that two containers, or one twice, have.
+/// Warns about duplicate or overlapping ports and port names, within and across containers.
 fn ports(spec: &Value, at: Place<'_>, texts: &mut Vec<String>) {
     if are_distinct(spec, at) {
         return;

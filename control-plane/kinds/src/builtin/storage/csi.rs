@@ -1,4 +1,4 @@
-//! `storage.k8s.io/v1`: what drivers of volumes say of themselves, as templates.
+//! `storage.k8s.io/v1`: the CSI kinds, as resource templates.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -16,7 +16,7 @@ use crate::{
     validation::immutable,
 };
 
-/// CSIDriver, CSINode, CSIStorageCapacity, VolumeAttachment and VolumeAttributesClass.
+/// Returns CSIDriver, CSINode, CSIStorageCapacity, VolumeAttachment and VolumeAttributesClass.
 pub fn kinds() -> Vec<Kind> {
     let of = |kind, plural, singular| Kind {
         scope: KindScope::Cluster,
@@ -161,7 +161,7 @@ fn attachment_columns() -> Vec<evenkeel_api::kind::Column> {
     ]
 }
 
-/// The name of a driver: a domain of 63 bytes at most.
+/// Validates a driver name: a DNS subdomain of at most 63 bytes.
 fn driver_name(faults: &mut Faults, at: Place<'_>, name: &str) {
     const MOST: usize = 63;
     if name.is_empty() {
@@ -235,7 +235,7 @@ impl Strategy for Driver {
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
         let mut faults = Faults::default();
-        // The reference server misspells the first.
+        // kube-apiserver misspells the first field's name in its error.
         for (field, called) in [
             ("attachRequired", "attachedRequired"),
             ("volumeLifecycleModes", "volumeLifecycleModes"),

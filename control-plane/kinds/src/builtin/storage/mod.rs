@@ -1,4 +1,4 @@
-//! `storage.k8s.io/v1`: StorageClass, as a template.
+//! `storage.k8s.io/v1`: StorageClass, as a resource template.
 
 pub(crate) mod csi;
 
@@ -21,7 +21,6 @@ use crate::{
     validation::immutable,
 };
 
-/// StorageClass.
 pub fn kinds() -> Vec<Kind> {
     vec![Kind {
         short_names: &["sc"],
@@ -69,8 +68,8 @@ pub fn kinds() -> Vec<Kind> {
 
 struct StorageClass;
 
-/// Where volumes may be. Each part of the cluster is told once, and by something: one that is told by nothing is taken for
-/// all the places that the reference server has made ready.
+/// Validates `allowedTopologies`, whose terms must be unique. As in kube-apiserver, `seen` starts with one empty entry per
+/// term, so an empty term is reported as a duplicate of each of them.
 fn topologies(topologies: &Value, faults: &mut Faults) {
     let mut seen = vec![BTreeMap::new(); list(topologies).len()];
     each(topologies, Place::Root("allowedTopologies"), |term, at| {

@@ -25,7 +25,7 @@ use crate::{
     print, status,
 };
 
-/// Hosted clusters.
+/// Returns the HostedCluster kind.
 pub fn kinds() -> Vec<Kind> {
     let shape = HostedCluster::shape();
     let kind = Kind {
@@ -56,7 +56,7 @@ fn columns() -> Vec<Column> {
         custom(name, "string", 0, description, Cell::Computed(print))
     };
     vec![
-        column("Provider", "The cloud.", |object, _| {
+        column("Provider", "The cloud provider.", |object, _| {
             config(object)
                 .map_or(print::NONE, |(provider, _)| provider.name())
                 .into()
@@ -67,27 +67,31 @@ fn columns() -> Vec<Column> {
         }),
         column(
             "Version",
-            "The Kubernetes version of its control plane in the cloud.",
+            "The control plane's Kubernetes version, as the cloud provider reports it.",
             |object, _| print::or(hosted_version(object), print::NONE).into(),
         ),
-        column("Phase", "Where the sync stands.", |object, _| {
+        column("Phase", "The lifecycle phase.", |object, _| {
             print::or(text(object, "/status/phase"), print::NONE).into()
         }),
-        column("Synced", "Whether config and cloud agree.", |object, _| {
-            condition(object, "Synced")
-                .map_or("Unknown", |synced| text(synced, "/status"))
-                .into()
-        }),
+        column(
+            "Synced",
+            "Whether the cloud matches the spec.",
+            |object, _| {
+                condition(object, "Synced")
+                    .map_or("Unknown", |synced| text(synced, "/status"))
+                    .into()
+            },
+        ),
         column(
             "Conflicts",
-            "Fields that both sides changed differently.",
+            "The number of fields that were changed to different values in the spec and in the cloud.",
             |object, _| items(object, "/status/conflicts").len().to_string().into(),
         ),
         custom("Age", "date", 0, crate::column::CREATED, Cell::Age),
     ]
 }
 
-/// The version that the cloud reports.
+/// Returns the Kubernetes version that the cloud provider reports.
 fn hosted_version(object: &Value) -> &str {
     let provider = config(object).map(|(provider, _)| provider.status_field());
     provider.map_or("", |field| {
@@ -100,7 +104,7 @@ fn hosted_version(object: &Value) -> &str {
 struct HostedClusters;
 
 impl HostedClusters {
-    /// Drops what the type does not know. Nulls stay in the spec: absent, null and empty are told apart to the disk.
+    /// Prunes unknown fields and returns their paths. Nulls are kept: absent, null and empty stay distinct in storage.
     fn drop_unknown<T: serde::de::DeserializeOwned>(
         object: &mut Value,
         field: &str,

@@ -32,7 +32,7 @@ fn what_is_wrong_is_named_by_its_field() {
             vec!["spec.gkeConfig"],
         ),
         (
-            "who it is",
+            "missing identity",
             json!({"spec": {"eksConfig": {}}}),
             vec![
                 "spec.eksConfig.displayName",
@@ -61,7 +61,7 @@ fn what_is_wrong_is_named_by_its_field() {
             vec!["spec.eksConfig.nodeGroups[0].minSize"],
         ),
         (
-            "words",
+            "an enum value",
             eks(&json!({"loggingTypes": ["api", "odd"]})),
             vec!["spec.eksConfig.loggingTypes[1]"],
         ),
@@ -81,13 +81,13 @@ fn what_is_wrong_is_named_by_its_field() {
             vec!["spec.eksConfig.amazonCredentialSecret"],
         ),
         (
-            "no way in",
+            "no endpoint",
             eks(&json!({"publicAccess": false, "privateAccess": false})),
             vec!["spec.eksConfig.privateAccess"],
         ),
-        ("no place", gke(&json!({})), vec!["spec.gkeConfig.region"]),
+        ("no region", gke(&json!({})), vec!["spec.gkeConfig.region"]),
         (
-            "two places",
+            "region and zone",
             gke(&json!({"region": "r", "zone": "z"})),
             vec!["spec.gkeConfig.zone"],
         ),
@@ -127,7 +127,7 @@ fn what_is_decided_at_creation_does_not_change() {
             vec![],
         ),
         (
-            "managed no more",
+            "becomes unmanaged",
             json!({"kmsKey": "a"}),
             json!({"kmsKey": null}),
             vec![],
@@ -162,8 +162,8 @@ fn what_is_decided_at_creation_does_not_change() {
     }
 }
 
-/// Regression: a cluster could move from a region to one of its zones, where the cloud had none of its name: its object could
-/// then be deleted while it ran on.
+/// A cluster's location is immutable. After a change from a region to one of its zones the cluster would not be found, and its
+/// object could be deleted while the cluster keeps running.
 #[test]
 fn a_cluster_stays_in_its_place() {
     let gke = json!({"projectID": "p", "clusterName": "c", "region": "europe-west1"});
@@ -232,7 +232,7 @@ fn a_cluster_stays_in_its_place() {
     }
 }
 
-/// Regression: a new GKE cluster that was asked for by a part of its addresses could never be filled in with the others.
+/// If a GKE cluster was created with part of `ipAllocationPolicy`, the remaining fields may be filled in later.
 #[test]
 fn the_rest_of_what_creation_decides_may_be_filled_in() {
     let of = |policy: Value| {

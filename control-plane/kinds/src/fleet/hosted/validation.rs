@@ -1,4 +1,4 @@
-//! The rules of a HostedCluster, by the table of fields.
+//! Validates a HostedCluster against its provider's field table.
 
 use std::collections::BTreeSet;
 
@@ -14,12 +14,12 @@ use serde_json::Value;
 
 use crate::json::at;
 
-/// Items of one list, keys of one map.
+/// The maximum number of items in a list or keys in a map.
 const ITEMS_MAX: usize = 1000;
-/// Bytes of one text. User data are the longest: AWS takes 16 KiB before base64.
+/// The maximum length of a string, in bytes. User data is the longest field: AWS accepts 16 KiB before base64 encoding.
 const TEXT_MAX: usize = 32 * 1024;
 
-/// The rules of a spec that has its type.
+/// Validates a spec that has already been decoded without type errors.
 pub fn spec(spec: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
     for (field, known) in [
@@ -39,13 +39,13 @@ pub fn spec(spec: &Value) -> Vec<FieldError> {
     let present = fields.iter().filter(|field| !spec[**field].is_null());
     match present.copied().collect::<Vec<_>>()[..] {
         [] => {
-            let why = format!("exactly one of {} is needed", fields.join(", "));
+            let why = format!("exactly one of {} is required", fields.join(", "));
             errors.push(FieldError::required("spec", &why));
         }
         [_] => {}
         [first, ref others @ ..] => {
             for other in others {
-                let why = format!("{first} is there already, and only one may be");
+                let why = format!("may not be set together with {first}");
                 errors.push(FieldError::forbidden(format!("spec.{other}"), &why));
             }
         }
@@ -88,12 +88,12 @@ fn one(field: &Field, form: Form, value: &Value, path: &str, errors: &mut Vec<Fi
             } else if !field.words.is_empty() && !field.words.contains(&text) {
                 errors.push(FieldError::not_supported(path, value, field.words));
             } else if field.version && !is_version(text) {
-                let why = "must be a Kubernetes version (1.34, or more exactly)";
+                let why = "must be a Kubernetes version such as 1.34 or 1.34.2";
                 errors.push(FieldError::invalid(path, value, why));
             }
         }
         Form::Integer if value.as_i64().is_some_and(i64::is_negative) => {
-            errors.push(FieldError::invalid(path, value, "must be 0 or more"));
+            errors.push(FieldError::invalid(path, value, "must not be negative"));
         }
         Form::Integer | Form::Boolean => {}
         Form::Set(element) => {
@@ -122,7 +122,7 @@ fn one(field: &Field, form: Form, value: &Value, path: &str, errors: &mut Vec<Fi
     }
 }
 
-/// `1.34`, `1.34.2`, `1.34.2-gke.100`.
+/// Returns whether `text` looks like `1.34`, `1.34.2` or `1.34.2-gke.100`.
 fn is_version(text: &str) -> bool {
     let mut parts = text.split('.');
     let mut number = || {
@@ -137,7 +137,7 @@ fn is_version(text: &str) -> bool {
             .all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte))
 }
 
-/// What the table does not say.
+/// Runs the provider-specific checks that the field table cannot express.
 fn of_provider(provider: Provider, config: &Value, path: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let secret = &config[provider.secret_field()];
@@ -148,7 +148,7 @@ fn of_provider(provider: Provider, config: &Value, path: &str) -> Vec<FieldError
         errors.push(FieldError::invalid(
             path,
             secret,
-            "must be namespace:name of a Secret",
+            "must reference a Secret as NAMESPACE:NAME",
         ));
     }
     for (i, pool) in at(config, &format!("/{}", provider.pools_field()))
@@ -167,7 +167,7 @@ fn of_provider(provider: Provider, config: &Value, path: &str) -> Vec<FieldError
             && least > most
         {
             let path = format!("{path}.{}[{i}].{min}", provider.pools_field());
-            let why = format!("must not be more than {max}, which is {most}");
+            let why = format!("must not be greater than {max} ({most})");
             errors.push(FieldError::invalid(path, &holder[min], &why));
         }
     }
@@ -175,7 +175,7 @@ fn of_provider(provider: Provider, config: &Value, path: &str) -> Vec<FieldError
         && config["publicAccess"] == false
         && config["privateAccess"] == false
     {
-        let why = "the API server must be reached in one way at least";
+        let why = "at least one of publicAccess and privateAccess must be true";
         errors.push(FieldError::invalid(
             format!("{path}.privateAccess"),
             &false.into(),
@@ -192,11 +192,11 @@ fn of_provider(provider: Provider, config: &Value, path: &str) -> Vec<FieldError
             (false, false) => {
                 errors.push(FieldError::required(
                     format!("{path}.region"),
-                    "this or the zone",
+                    "either region or zone must be set",
                 ));
             }
             (true, true) => {
-                let why = "region is there already, and only one may be";
+                let why = "may not be set together with region";
                 errors.push(FieldError::forbidden(format!("{path}.zone"), why));
             }
             _ => {}
@@ -205,14 +205,14 @@ fn of_provider(provider: Provider, config: &Value, path: &str) -> Vec<FieldError
             .as_array()
             .is_some_and(|pools| !pools.is_empty());
         if config["autopilotConfig"]["enabled"] == true && pools {
-            let why = "an Autopilot cluster has no node pools of its own";
+            let why = "may not be set for an Autopilot cluster";
             errors.push(FieldError::forbidden(format!("{path}.nodePools"), why));
         }
     }
     errors
 }
 
-/// What may not change. A field that is decided at creation may still take the value that the cloud has.
+/// Rejects changes to immutable fields. A create-only field may still be set to the value that the cloud reports.
 pub fn change(new: &Value, old: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let (Some((provider, wanted)), Some((before, had))) = (
@@ -222,7 +222,7 @@ pub fn change(new: &Value, old: &Value) -> Vec<FieldError> {
         return errors;
     };
     if provider != before {
-        let why = format!("the cluster is in {}", before.name());
+        let why = format!("the provider cannot be changed from {}", before.name());
         errors.push(FieldError::forbidden(
             format!("spec.{}", provider.config_field()),
             &why,
@@ -236,7 +236,7 @@ pub fn change(new: &Value, old: &Value) -> Vec<FieldError> {
     if had["imported"] == false && wanted["imported"] == true {
         let status = HostedClusterStatus::deserialize(status).unwrap_or_default();
         if !status.has_made(provider) {
-            // What exists already is adopted.
+            // This object has not created a cluster yet, so it may adopt an existing one instead.
             had["imported"] = true.into();
         }
     }
@@ -254,7 +254,7 @@ fn immutable(fields: &[Field], values: [&Value; 3], path: &str, errors: &mut Vec
         let [new, old, upstream] = values.map(|value| &value[field.name]);
         let path = format!("{path}.{}", field.name);
         if field.usage == Use::Identity {
-            // Nor is a part of it given or taken away: a region for a zone is another place.
+            // Identity fields cannot be added or removed either: replacing a region with a zone identifies another cluster.
             let part = |value: &Value| Some(value.clone()).filter(|it| !it.is_null() && *it != "");
             if part(new) != part(old) {
                 errors.push(FieldError::invalid(path, new, "field is immutable"));

@@ -1,8 +1,8 @@
-//! The indexes of a Job's pods, as its fields list them: `1,3-5`.
+//! Parses the completion index lists of an Indexed Job, such as `1,3-5`.
 
 use serde_json::Value;
 
-/// How many indexes a text lists, of a Job that has `all`.
+/// Counts the indexes in a list. Each must be less than `completions`.
 pub fn count(text: &str, all: i64) -> Result<i64, String> {
     if text.is_empty() {
         return Ok(0);
@@ -19,7 +19,7 @@ pub fn count(text: &str, all: i64) -> Result<i64, String> {
     Ok(total)
 }
 
-/// The first index that is in both lists. What cannot be read is passed over.
+/// Returns the first index that is in both lists. Unparsable intervals are skipped.
 pub fn common(one: &str, other: &str, all: i64) -> Option<i64> {
     let read = |text: &str| {
         let parts = text.split(',').filter(|part| !part.is_empty());
@@ -44,7 +44,7 @@ fn unordered(previous: i64, current: i64) -> String {
     format!("non-increasing order, previous: {previous}, current: {current}")
 }
 
-/// The first and the last index of `3-5`, or of `3`.
+/// Parses `3-5` or `3` into its first and last index.
 fn interval(part: &str, all: i64) -> Result<(i64, i64), String> {
     let quoted = |text: &str| Value::from(text).to_string();
     let index = |text: &str| match text.parse::<i64>() {

@@ -1,7 +1,7 @@
-//! Rules of Jobs, alone and as the template of a CronJob.
+//! Validates Jobs and the job templates of CronJobs.
 //!
-//! - [`status`]: what a client may say of how one fares
-//! - `indexes`: lists of the indexes that its pods have
+//! - [`status`]: status updates
+//! - `indexes`: completion index lists
 
 mod indexes;
 pub mod status;
@@ -16,11 +16,11 @@ use crate::{
     json::{drop_field, is_true, list, word},
 };
 
-/// Labels that tie the pods of a Job to it: with the Job's UID, and with its name.
+/// The labels that tie pods to their Job, by its UID and by its name.
 pub const UID_LABELS: [&str; 2] = ["batch.kubernetes.io/controller-uid", "controller-uid"];
 pub const NAME_LABELS: [&str; 2] = ["batch.kubernetes.io/job-name", "job-name"];
 
-/// A Job.
+/// Validates a Job's spec, selector and name.
 pub fn job(object: &Value, faults: &mut Faults) {
     let (spec, at) = (&object["spec"], Place::Root("spec"));
     self::spec(spec, at, faults);
@@ -28,7 +28,7 @@ pub fn job(object: &Value, faults: &mut Faults) {
     let name = word(&object["metadata"]["name"]);
     let count = spec["completions"].as_i64().unwrap_or_default();
     if spec["completionMode"] == "Indexed" && count > 0 {
-        // Its pods have their index behind its name.
+        // Each pod's hostname is the Job's name followed by the index.
         let last = format!("{name}-{}", count - 1);
         if !evenkeel_shared::validate::names::dns_label(&last).is_empty() {
             let why = format!("will not able to create pod with invalid DNS label: {last}");
@@ -37,7 +37,7 @@ pub fn job(object: &Value, faults: &mut Faults) {
     }
 }
 
-/// The template of a CronJob's Jobs.
+/// Validates a CronJob's job template.
 pub fn template(template: &Value, at: Place<'_>, faults: &mut Faults) {
     let (spec, at) = (&template["spec"], at.field("spec"));
     self::spec(spec, at, faults);
@@ -97,7 +97,7 @@ fn spec(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// What only Jobs whose pods have an index may have, and what these need.
+/// Validates the fields that are specific to Indexed Jobs.
 fn indexes(spec: &Value, is_indexed: bool, at: Place<'_>, faults: &mut Faults) {
     const MOST: i64 = 100_000;
     let (per_index, most_failed) = (&spec["backoffLimitPerIndex"], &spec["maxFailedIndexes"]);
@@ -138,7 +138,7 @@ fn indexes(spec: &Value, is_indexed: bool, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// A Job with very many indexes, each of which may fail by itself, has narrower limits.
+/// Applies the tighter limits for a Job with more than `many` completions and a backoff limit per index.
 fn many_indexes(spec: &Value, many: i64, at: Place<'_>, faults: &mut Faults) {
     const MOST: i64 = 10_000;
     if spec["maxFailedIndexes"].is_null() {
@@ -155,7 +155,7 @@ fn many_indexes(spec: &Value, many: i64, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// When a Job is done before all of its pods are.
+/// Validates `successPolicy`.
 fn success_policy(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     const MOST: usize = 20;
     let policy = &spec["successPolicy"];
@@ -210,7 +210,7 @@ fn success_policy(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     });
 }
 
-/// What becomes of a Job when a pod fails in a certain way.
+/// Validates `podFailurePolicy`.
 fn failure_policy(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     const ACTIONS: [&str; 4] = ["Count", "FailIndex", "FailJob", "Ignore"];
     const MOST: usize = 20;
@@ -303,7 +303,7 @@ fn exit_codes(spec: &Value, codes: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// The selector of a Job is made by the server, unless its author selects by hand.
+/// Validates the selector, which must be the generated one unless `manualSelector` is set.
 fn selected_pods(object: &Value, faults: &mut Faults) {
     let (spec, at) = (&object["spec"], Place::Root("spec"));
     let selector = &spec["selector"];
@@ -320,7 +320,7 @@ fn selected_pods(object: &Value, faults: &mut Faults) {
     }
 }
 
-/// What the server makes is as it made it.
+/// Checks that the generated selector and labels have the values that the server gives them.
 fn generated(object: &Value, at: Place<'_>, faults: &mut Faults) {
     let (spec, metadata) = (&object["spec"], &object["metadata"]);
     let labels = &spec["template"]["metadata"]["labels"];
@@ -347,7 +347,7 @@ fn generated(object: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// What may not change of a Job.
+/// Rejects changes to a Job's immutable fields.
 pub fn change(new: &Value, old: &Value, faults: &mut Faults) {
     let (stored, at) = (old, Place::Root("spec"));
     let (new, old) = (&new["spec"], &old["spec"]);
@@ -394,14 +394,14 @@ pub fn change(new: &Value, old: &Value, faults: &mut Faults) {
     }
 }
 
-/// Whether a Job is suspended, and has no pods of before that.
+/// Returns whether a Job is suspended and has no active pods left.
 fn waits(job: &Value) -> bool {
     let status = &job["status"];
     let is_over = status["startTime"].is_null() || is_true(job, "Suspended");
     job["spec"]["suspend"] == true && is_over && status["active"].as_i64().unwrap_or_default() == 0
 }
 
-/// What may not change of a template. While a Job waits, it may still be told where to run and with how much.
+/// Returns the immutable part of the pod template. A suspended Job's pod metadata, scheduling and resources may change.
 fn fixed_template(spec: &Value, may_move: bool) -> Value {
     let mut template = spec["template"].clone();
     if !may_move {

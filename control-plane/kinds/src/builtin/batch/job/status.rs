@@ -1,6 +1,6 @@
-//! What a client may say of how a Job fares.
+//! Validates updates of a Job's status.
 //!
-//! A rule that only finished or unfinished Jobs are held to counts when what it is about has changed: other changes go on.
+//! Most rules apply only when a field that they concern has changed, so that unrelated updates of an invalid status pass.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::{
     json::{condition, is_true, list, word},
 };
 
-/// The state of a Job that a client wants, and the one that is stored.
+/// The updated Job and the stored one.
 struct Change<'v> {
     new: &'v Value,
     old: &'v Value,
@@ -27,7 +27,7 @@ impl Change<'_> {
         is_true(self.old, condition)
     }
 
-    /// Whether the Job got the condition, or lost it.
+    /// Returns whether the condition became True or stopped being True.
     fn turns(&self, condition: &str) -> bool {
         self.has(condition) != self.had(condition)
     }
@@ -36,7 +36,7 @@ impl Change<'_> {
         self.new["status"][field] != self.old["status"][field]
     }
 
-    /// The same for a number that is 0 when it is absent.
+    /// Returns whether a status count changed. An absent count is 0.
     fn counts_otherwise(&self, field: &str) -> bool {
         count(self.new, field) != count(self.old, field)
     }
@@ -50,7 +50,7 @@ fn is_finished(job: &Value) -> bool {
     is_true(job, "Complete") || is_true(job, "Failed")
 }
 
-/// Finds what is wrong with a change of a Job's status.
+/// Validates an update of a Job's status.
 pub fn change(new: &Value, old: &Value, faults: &mut Faults) {
     let change = Change { new, old };
     let (status, at) = (&new["status"], Place::Root("status"));
@@ -65,7 +65,7 @@ pub fn change(new: &Value, old: &Value, faults: &mut Faults) {
     listed(&change, at, faults);
 }
 
-/// Pods that ended and are not yet in the counts.
+/// Validates `uncountedTerminatedPods`.
 fn uncounted(status: &Value, at: Place<'_>, faults: &mut Faults) {
     let pods = &status["uncountedTerminatedPods"];
     let mut seen = BTreeSet::new();
@@ -80,7 +80,7 @@ fn uncounted(status: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// What is wrong with the conditions, which say how a Job ends.
+/// Returns the errors in the conditions that describe how a Job ends.
 fn conditions(change: &Change<'_>) -> Vec<String> {
     const COMPLETE: &str = "Complete";
     const FAILED: &str = "Failed";
@@ -142,7 +142,7 @@ fn conditions(change: &Change<'_>) -> Vec<String> {
         .collect()
 }
 
-/// When it began and when it was done.
+/// Validates `startTime` and `completionTime`.
 fn times(change: &Change<'_>, at: Place<'_>, faults: &mut Faults) {
     let (status, before) = (&change.new["status"], &change.old["status"]);
     let (start, end) = (&status["startTime"], &status["completionTime"]);
@@ -161,7 +161,7 @@ fn times(change: &Change<'_>, at: Place<'_>, faults: &mut Faults) {
             faults.required(end_at, "completionTime is required for Complete jobs");
         }
     }
-    // Times of one form: the greater text is the later one.
+    // Both timestamps have the same format, so string order is time order.
     if (start_differs || end_differs)
         && let (Some(start), Some(end)) = (start.as_str(), end.as_str())
         && end < start
@@ -186,7 +186,7 @@ fn times(change: &Change<'_>, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// The numbers of its pods.
+/// Validates the pod counts.
 fn pods(change: &Change<'_>, at: Place<'_>, faults: &mut Faults) {
     let (status, spec) = (&change.new["status"], &change.new["spec"]);
     let number = |field| count(change.new, field);
@@ -213,7 +213,7 @@ fn pods(change: &Change<'_>, at: Place<'_>, faults: &mut Faults) {
         let why = "cannot set more ready pods than active";
         faults.invalid(at.field("ready"), number("ready"), why);
     }
-    // One with indexes may become smaller.
+    // An elastic Indexed Job may be scaled down.
     let may_shrink =
         spec["completionMode"] == "Indexed" && spec["completions"] == spec["parallelism"];
     for (field, is_kept) in [("failed", true), ("succeeded", !may_shrink)] {
@@ -224,7 +224,7 @@ fn pods(change: &Change<'_>, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// The lists of indexes.
+/// Validates `completedIndexes` and `failedIndexes`.
 fn listed(change: &Change<'_>, at: Place<'_>, faults: &mut Faults) {
     let (status, spec) = (&change.new["status"], &change.new["spec"]);
     let (completed, failed) = (word(&status["completedIndexes"]), &status["failedIndexes"]);

@@ -1,5 +1,5 @@
-//! The addresses and node ports that a Service asks for. The reference server allocates them before it looks at the rest
-//! of a Service, so that what is wrong with them is told alone.
+//! Validates the cluster IPs and node ports that a Service requests. kube-apiserver allocates them before it validates the rest
+//! of the Service, so their errors are reported alone.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,22 +14,21 @@ use crate::{
     json::{drop_field, fill, list, number, word},
 };
 
-/// The node ports that a member allocates, where its flags say nothing else.
+/// kube-apiserver's default node port range.
 const NODE_PORTS: std::ops::RangeInclusive<i64> = 30_000..=32_767;
 
-/// Whether it wants no address of its own.
 pub fn is_headless(spec: &Value) -> bool {
     spec["clusterIP"] == "None"
 }
 
-/// What selects no pods may have addresses of any family.
+/// Returns whether the Service has a selector. A headless Service without one defaults to both IP families.
 fn selects(spec: &Value) -> bool {
     let selector = spec["selector"].as_object();
     selector.is_some_and(|selector| !selector.is_empty())
 }
 
-/// Completes what a client says in one of two fields, and what the reference server allocates to a service that wants no
-/// address: nobody owns that.
+/// Defaults `clusterIPs` from `clusterIP`. Also defaults the IP families of a headless Service as kube-apiserver does, because
+/// that needs no allocation.
 pub fn complete(spec: &mut Value) {
     if is_external_name(spec) {
         drop_field(spec, "internalTrafficPolicy");
@@ -70,7 +69,7 @@ pub fn complete(spec: &mut Value) {
     }
 }
 
-/// What cannot be allocated. The first group of mistakes hides the others.
+/// Reports the errors that kube-apiserver's allocator would. It stops after the first check that fails.
 pub fn refused(spec: &Value, old: Option<&Value>, faults: &mut Faults) {
     if is_external_name(spec) {
         return;
@@ -85,7 +84,7 @@ pub fn refused(spec: &Value, old: Option<&Value>, faults: &mut Faults) {
     }
 }
 
-/// Addresses and families, each for itself and together.
+/// Validates `clusterIPs`, `ipFamilies` and `ipFamilyPolicy`, separately and against each other.
 fn related(spec: &Value, old: Option<&Value>, at: Place<'_>, faults: &mut Faults) {
     let (single, several) = (&spec["clusterIP"], list(&spec["clusterIPs"]));
     let (place, is_named) = (at.field("clusterIPs"), !word(single).is_empty());
@@ -152,7 +151,7 @@ fn related(spec: &Value, old: Option<&Value>, at: Place<'_>, faults: &mut Faults
     }
 }
 
-/// How many addresses there are, against how many are wanted.
+/// Checks the number of cluster IPs and IP families against `ipFamilyPolicy`.
 fn stacks(spec: &Value, old: Option<&Value>, at: Place<'_>, faults: &mut Faults) {
     let place = at.field("ipFamilyPolicy");
     let policy = match word(&spec["ipFamilyPolicy"]) {
@@ -179,13 +178,13 @@ fn stacks(spec: &Value, old: Option<&Value>, at: Place<'_>, faults: &mut Faults)
     }
 }
 
-/// Node ports are in the usual range, and each is given once. The first mistake ends the search.
+/// Checks that node ports are in the default range and unique. Only the first error is reported.
 fn node_ports(spec: &Value, old: Option<&Value>, at: Place<'_>, faults: &mut Faults) {
     if !has_node_ports(spec) {
         return;
     }
     let mut taken = old.map_or_else(BTreeSet::new, given_ports);
-    // The same port of another protocol may have the same node port.
+    // Ports that differ only in protocol may share a node port.
     let mut by_port = BTreeMap::new();
     each(&spec["ports"], at.field("ports"), |port, at| {
         let (number, on_node) = (number(port, "/port"), number(port, "/nodePort"));
@@ -205,7 +204,7 @@ fn node_ports(spec: &Value, old: Option<&Value>, at: Place<'_>, faults: &mut Fau
     });
 }
 
-/// The node ports that are given.
+/// Returns the node ports that the spec sets.
 pub fn given_ports(spec: &Value) -> BTreeSet<i64> {
     let ports = list(&spec["ports"]).iter();
     let ports = ports.map(|port| number(port, "/nodePort"));

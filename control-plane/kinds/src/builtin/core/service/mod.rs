@@ -1,4 +1,4 @@
-//! Service, as a template: addresses and node ports are for each member to allocate.
+//! Service, as a resource template. Each member cluster allocates its own cluster IPs and node ports.
 
 mod addresses;
 mod update;
@@ -147,7 +147,7 @@ impl Strategy for Service {
         let mut faults = Faults::default();
         addresses::refused(spec, before, &mut faults);
         if faults.count() > 0 {
-            // It is not even looked at.
+            // An allocation error replaces all other errors, as in kube-apiserver.
             *errors = faults.found();
             return;
         }

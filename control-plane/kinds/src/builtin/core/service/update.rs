@@ -1,4 +1,4 @@
-//! What a change of a Service brings with it: fields that only its old type has go, and its address stays.
+//! Service updates: drops the fields that only the previous type uses, and keeps the cluster IPs immutable.
 
 use serde_json::{Value, json};
 
@@ -8,12 +8,11 @@ use crate::{
     json::{child, drop_field, each, keep, list, number, word},
 };
 
-/// Whether it is but another name.
 pub fn is_external_name(spec: &Value) -> bool {
     spec["type"] == "ExternalName"
 }
 
-/// Whether its ports are open on every node.
+/// Returns whether the Service's type has node ports.
 pub fn has_node_ports(spec: &Value) -> bool {
     ["NodePort", "LoadBalancer"].contains(&word(&spec["type"]))
 }
@@ -22,18 +21,18 @@ fn is_balanced(spec: &Value) -> bool {
     spec["type"] == "LoadBalancer"
 }
 
-/// Whether somebody outside reaches it.
+/// Returns whether the Service is reachable from outside the cluster.
 pub fn is_exposed(spec: &Value) -> bool {
     has_node_ports(spec) || spec["type"] == "ClusterIP" && !list(&spec["externalIPs"]).is_empty()
 }
 
-/// Whether a load balancer asks nodes for the health of its pods.
+/// Returns whether the Service needs a `healthCheckNodePort`.
 pub fn is_checked(spec: &Value) -> bool {
     is_balanced(spec) && spec["externalTrafficPolicy"] == "Local"
 }
 
-/// Keeps what was there before and the client left out, and takes out what the new type does not have, unless the client
-/// changed it as well: that is a mistake for the rules to name.
+/// Carries over allocated values that the update omits, and drops fields that the new type does not use. A field that the
+/// update also changed is kept, so that validation rejects it.
 pub fn follow(new: &mut Value, old: &Value) {
     let before = &old["spec"];
     let Some(spec) = child(new, "spec") else {
@@ -47,7 +46,7 @@ pub fn follow(new: &mut Value, old: &Value) {
     }
 }
 
-/// What a client may leave out and keeps.
+/// Carries over the cluster IPs, IP family policy and node ports that the update omits.
 fn stay(spec: &mut Value, before: &Value) {
     if !is_external_name(spec) && !is_external_name(before) {
         if word(&spec["clusterIP"]).is_empty() {
@@ -60,7 +59,7 @@ fn stay(spec: &mut Value, before: &Value) {
             keep(spec, before, "ipFamilyPolicy");
         }
     }
-    // Whoever changes one of both means the other too.
+    // A change to `clusterIP` also applies to an unchanged `clusterIPs`.
     let address = spec["clusterIP"].clone();
     if address == before["clusterIP"] {
         if list(&spec["clusterIPs"]).is_empty() {
@@ -90,7 +89,7 @@ fn stay(spec: &mut Value, before: &Value) {
     }
 }
 
-/// A port keeps its node port by its name, unless another port has it now.
+/// Carries over each omitted node port by port name, unless another port now uses it.
 fn node_ports(spec: &mut Value, before: &Value) {
     let given = given_ports(spec);
     for port in each(spec, "ports") {
@@ -106,7 +105,7 @@ fn node_ports(spec: &mut Value, before: &Value) {
     }
 }
 
-/// What only the old type has.
+/// Drops the unchanged fields that only the previous type uses.
 fn leave(spec: &mut Value, before: &Value) {
     let mut gone: Vec<&[&str]> = Vec::new();
     if is_external_name(spec) && !is_external_name(before) {
@@ -137,8 +136,8 @@ fn leave(spec: &mut Value, before: &Value) {
     }
 }
 
-/// An address and its family stay once they are there, and so does that there is one: a member has allocated it, though
-/// nobody tells here.
+/// Rejects changes to the cluster IPs, IP families and other immutable fields. An unset cluster IP cannot be set later either,
+/// because each member cluster has already allocated one.
 pub fn check(new: &Value, old: &Value, faults: &mut Faults) {
     const WHY: &str = "may not change once set";
     let at = Place::Root("spec");

@@ -1,4 +1,4 @@
-//! The rules of a Service. What a member allocates may be absent here.
+//! Validates a Service. Values that the member clusters allocate may be absent.
 
 use std::collections::BTreeSet;
 
@@ -14,10 +14,10 @@ use crate::{
     json::{list, number, word},
 };
 
-/// The longest time for which a client stays with one pod, in seconds: a day.
+/// The maximum session affinity timeout, in seconds (one day).
 const LONGEST_AFFINITY: i64 = 86_400;
 
-/// A Service, but for its addresses. `old`: what it was before a change.
+/// Validates a Service, except for its cluster IPs. `old` is the stored object on update.
 pub fn service(service: &Value, old: Option<&Value>, faults: &mut Faults) {
     let (spec, at) = (&service["spec"], Place::Root("spec"));
     let type_ = word(&spec["type"]);
@@ -58,7 +58,7 @@ pub fn service(service: &Value, old: Option<&Value>, faults: &mut Faults) {
     traffic(spec, at, faults);
 }
 
-/// Fields that used to be annotations.
+/// Validates the topology and load balancer source range annotations.
 fn annotations(service: &Value, old: Option<&Value>, faults: &mut Faults) {
     const HINTS: &str = "service.kubernetes.io/topology-aware-hints";
     const MODE: &str = "service.kubernetes.io/topology-mode";
@@ -146,7 +146,7 @@ fn ports(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     });
 }
 
-/// Whether a client stays with one pod.
+/// Validates `sessionAffinity` and its config.
 fn affinity(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     let (affinity, config) = (&spec["sessionAffinity"], &spec["sessionAffinityConfig"]);
     let known = ["ClientIP", "None"];
@@ -185,7 +185,7 @@ fn load_balancer(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     });
 }
 
-/// Which load balancer it gets. A change is checked twice.
+/// Validates `loadBalancerClass`. As in kube-apiserver, this runs twice on update.
 pub fn class(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     let Some(class) = spec["loadBalancerClass"].as_str() else {
         return;
@@ -198,7 +198,7 @@ pub fn class(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// Which pods get what comes from within and from outside.
+/// Validates the traffic policies, `healthCheckNodePort` and `trafficDistribution`.
 fn traffic(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     let (outside, known) = (&spec["externalTrafficPolicy"], ["Cluster", "Local"]);
     let place = at.field("externalTrafficPolicy");
@@ -226,7 +226,7 @@ fn traffic(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     faults.one_of(at.field("trafficDistribution"), distribution, &near);
 }
 
-/// What has no effect, or will have none soon.
+/// Returns warnings about ignored or deprecated fields and non-canonical addresses.
 pub fn warnings(service: &Value) -> Vec<String> {
     const HINTS: &str = "service.kubernetes.io/topology-aware-hints";
     let spec = &service["spec"];

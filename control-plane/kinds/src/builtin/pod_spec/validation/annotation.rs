@@ -1,5 +1,5 @@
-//! Annotations that say something of how a pod runs. Profiles of its containers were written there once, and have fields
-//! of their own now: both must say the same.
+//! Validates the pod annotations that Kubernetes interprets. The legacy seccomp and AppArmor annotations must agree with the
+//! corresponding security context fields.
 
 use serde_json::Value;
 
@@ -15,7 +15,7 @@ const SECCOMP_OF_POD: &str = "seccomp.security.alpha.kubernetes.io/pod";
 const SECCOMP: &str = "container.seccomp.security.alpha.kubernetes.io/";
 const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
 
-/// The annotations of a template.
+/// Validates the annotation keys and values of a pod or pod template.
 pub fn annotations(metadata: &Value, spec: &Value, at: Place<'_>, faults: &mut Faults) {
     for (key, _) in pairs(metadata, "/annotations") {
         faults.qualified_name(at, &key.to_lowercase());
@@ -23,7 +23,7 @@ pub fn annotations(metadata: &Value, spec: &Value, at: Place<'_>, faults: &mut F
     values(metadata, spec, at, faults);
 }
 
-/// What those say that are known here.
+/// Validates the values of the well-known annotations.
 pub fn values(metadata: &Value, spec: &Value, at: Place<'_>, faults: &mut Faults) {
     for (key, value) in pairs(metadata, "/annotations") {
         if key == MIRROR && word(&spec["nodeName"]).is_empty() {
@@ -66,7 +66,7 @@ fn seccomp(profile: &str, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// Whether the annotations say of a new pod's profiles what its fields say. `at`: its spec.
+/// Checks that a new pod's seccomp and AppArmor annotations match its fields. `at` is the path of the pod spec.
 pub fn profiles(metadata: &Value, spec: &Value, at: Place<'_>, faults: &mut Faults) {
     let written = |key: &str| metadata["annotations"][key].as_str();
     let (context, of_pod) = (&spec["securityContext"], at.field("securityContext"));
@@ -134,7 +134,7 @@ fn same_profile(
     }
 }
 
-/// Annotations that a pod keeps as it was made with them.
+/// Rejects changes to the mirror pod and AppArmor annotations.
 pub fn change(new: &Value, old: &Value, at: Place<'_>, faults: &mut Faults) {
     let named = |key: &str| match key {
         MIRROR => Some("mirror pod annotation"),

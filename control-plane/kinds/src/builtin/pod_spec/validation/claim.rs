@@ -1,4 +1,4 @@
-//! What a claim asks of a volume, whether it stands alone or is a part of a workload.
+//! Validates a PersistentVolumeClaim spec, either standalone or as a claim template in a workload.
 
 use evenkeel_shared::quantity::Quantity;
 use serde_json::Value;
@@ -15,7 +15,6 @@ const ACCESS_MODES: [&str; 4] = [
     "ReadWriteOncePod",
 ];
 
-/// The spec of a claim.
 pub fn spec(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     let why = "at least 1 access mode is required";
     access_modes(&spec["accessModes"], why, at.field("accessModes"), faults);
@@ -58,7 +57,7 @@ pub fn spec(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// An amount that is there is more than nothing.
+/// Rejects a quantity that is zero or negative. An absent one passes.
 pub fn positive(amount: &Value, at: Place<'_>, faults: &mut Faults) {
     let is_nothing = |amount: Quantity| amount.nanos() <= 0;
     if serde_json::from_value::<Quantity>(amount.clone()).is_ok_and(is_nothing) {
@@ -66,7 +65,7 @@ pub fn positive(amount: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// How a volume may be mounted. `none`: what is said when there is no way.
+/// Validates access modes. `none` is the message for an empty list.
 pub fn access_modes(modes: &Value, none: &str, at: Place<'_>, faults: &mut Faults) {
     if list(modes).is_empty() {
         faults.required(at, none);

@@ -1,4 +1,4 @@
-//! Containers of all three kinds.
+//! Validates regular, init and ephemeral containers.
 
 use std::collections::BTreeSet;
 
@@ -47,7 +47,7 @@ pub fn init_containers(pod: &Pod<'_>, at: Place<'_>, faults: &mut Faults) {
         } else if !name.is_empty() {
             names.insert(name);
         }
-        // They run one after the other.
+        // Init containers run one at a time, so their host ports cannot conflict with each other.
         host_ports(container, at, &mut BTreeSet::new(), faults);
         if container["restartPolicy"] == "Always" {
             probe::lifecycle(pod, &container["lifecycle"], at, faults);
@@ -76,7 +76,6 @@ pub fn init_containers(pod: &Pod<'_>, at: Place<'_>, faults: &mut Faults) {
     });
 }
 
-/// Containers that are put into a running pod to look at it.
 pub fn ephemeral_containers(pod: &Pod<'_>, at: Place<'_>, faults: &mut Faults) {
     let others = ["containers", "initContainers"].map(|field| list(&pod.spec[field]));
     let others = others.into_iter().flatten();
@@ -108,7 +107,7 @@ pub fn ephemeral_containers(pod: &Pod<'_>, at: Place<'_>, faults: &mut Faults) {
     );
 }
 
-/// What holds for every container.
+/// Runs the checks that apply to all three kinds of container.
 fn common(pod: &Pod<'_>, container: &Value, at: Place<'_>, faults: &mut Faults) {
     match word(&container["name"]) {
         "" => faults.required(at.field("name"), ""),
@@ -162,7 +161,7 @@ fn ports(ports: &Value, at: Place<'_>, faults: &mut Faults) {
     });
 }
 
-/// No two ports of a node are the same.
+/// Rejects duplicate host ports.
 fn host_ports(container: &Value, at: Place<'_>, taken: &mut BTreeSet<String>, faults: &mut Faults) {
     each(&container["ports"], at.field("ports"), |port, at| {
         let host_port = number(port, "/hostPort");
@@ -192,7 +191,7 @@ fn resize_policies(pod: &Pod<'_>, container: &Value, at: Place<'_>, faults: &mut
     });
 }
 
-/// When a container is restarted whatever its pod says.
+/// Validates a container's own `restartPolicy` and `restartPolicyRules`.
 fn restart_rules(container: &Value, at: Place<'_>, faults: &mut Faults) {
     const MOST_RULES: usize = 20;
     const MOST_CODES: usize = 255;

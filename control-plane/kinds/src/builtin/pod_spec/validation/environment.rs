@@ -1,4 +1,4 @@
-//! Environment variables, and the fields of the pod that they and files may show.
+//! Validates environment variables and the downward API.
 
 use evenkeel_shared::{quantity::Quantity, validate::names};
 use serde_json::Value;
@@ -9,7 +9,7 @@ use crate::{
     json::{list, word},
 };
 
-/// Fields of the pod that a variable may show.
+/// The pod fields that an environment variable may reference.
 const SHOWN: [&str; 9] = [
     "metadata.name",
     "metadata.namespace",
@@ -22,7 +22,7 @@ const SHOWN: [&str; 9] = [
     "status.podIPs",
 ];
 
-/// Fields that the reference server knows and does not show.
+/// The pod fields that kube-apiserver recognizes but does not allow in an environment variable.
 const HIDDEN: [&str; 5] = [
     "metadata.annotations",
     "metadata.labels",
@@ -34,7 +34,7 @@ const HIDDEN: [&str; 5] = [
 /// The divisors that a size in bytes may have.
 const SIZES: &str = "1, 1k, 1M, 1G, 1T, 1P, 1E, 1Ki, 1Mi, 1Gi, 1Ti, 1Pi, 1Ei";
 
-/// Amounts that a variable or a file may show.
+/// The resources that a `resourceFieldRef` may reference.
 const AMOUNTS: [&str; 6] = [
     "limits.cpu",
     "limits.ephemeral-storage",
@@ -116,7 +116,7 @@ fn file_key(source: &Value, at: Place<'_>, faults: &mut Faults) {
     super::mount::no_steps_back(word(&source["path"]), at.field("path"), faults);
 }
 
-/// Files with variables are in volumes that the pod itself fills. `at`: its spec.
+/// Checks that each `fileKeyRef` refers to an emptyDir volume. `at` is the path of the pod spec.
 pub fn from_files(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     every_container(spec, at, |container, at| {
         each(&container["env"], at.field("env"), |variable, at| {
@@ -140,7 +140,7 @@ pub fn from_files(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     });
 }
 
-/// A field of the pod, of those that may be shown here.
+/// Validates a `fieldRef` against the `allowed` field paths.
 pub fn field(source: &Value, shown: &[&str], at: Place<'_>, faults: &mut Faults) {
     for name in ["apiVersion", "fieldPath"] {
         if word(&source[name]).is_empty() {
@@ -179,7 +179,7 @@ pub fn field(source: &Value, shown: &[&str], at: Place<'_>, faults: &mut Faults)
     }
 }
 
-/// An amount that a container asks for or is limited to. A file has to say of which container.
+/// Validates a `resourceFieldRef`. In a volume (`is_file`), it must name its container.
 pub fn amount(source: &Value, is_file: bool, at: Place<'_>, faults: &mut Faults) {
     let resource = word(&source["resource"]);
     let is_huge = ["limits.hugepages-", "requests.hugepages-"]
@@ -211,7 +211,7 @@ pub fn amount(source: &Value, is_file: bool, at: Place<'_>, faults: &mut Faults)
     }
 }
 
-/// ConfigMaps and Secrets all of whose entries become variables.
+/// Validates `envFrom`.
 pub fn sources(sources: &Value, at: Place<'_>, faults: &mut Faults) {
     each(sources, at, |source, place| {
         let prefix = word(&source["prefix"]);
@@ -225,7 +225,7 @@ pub fn sources(sources: &Value, at: Place<'_>, faults: &mut Faults) {
             let place = place.field(name);
             match word(&source[*name]["name"]) {
                 "" => faults.required(place.field("name"), ""),
-                // The reference server lets a dash end it.
+                // kube-apiserver allows a trailing dash.
                 name => faults.subdomain(place.field("name"), name.trim_end_matches('-')),
             }
         }
@@ -240,7 +240,7 @@ pub fn sources(sources: &Value, at: Place<'_>, faults: &mut Faults) {
     });
 }
 
-/// The fields that files may show.
+/// The pod fields that a downward API volume may reference.
 pub const IN_FILES: [&str; 5] = [
     "metadata.annotations",
     "metadata.labels",
@@ -249,7 +249,7 @@ pub const IN_FILES: [&str; 5] = [
     "metadata.uid",
 ];
 
-/// Files that show fields of the pod.
+/// Validates the items of a downward API volume.
 pub fn files(items: &Value, at: Place<'_>, faults: &mut Faults) {
     for file in list(items) {
         super::source::relative(word(&file["path"]), at, faults);

@@ -1,4 +1,4 @@
-//! The network and the names of a pod, and the names of what else it wants.
+//! Validates a pod's host network, hostname and DNS settings, and the names of the objects that it references.
 
 use evenkeel_shared::validate::names;
 use serde_json::Value;
@@ -9,7 +9,7 @@ use crate::{
     json::{list, number, word},
 };
 
-/// A pod on the host's network has the host's ports.
+/// Checks that `hostPort` equals `containerPort` if the pod uses the host network.
 pub fn network(pod: &Pod<'_>, at: Place<'_>, faults: &mut Faults) {
     if pod.spec["hostNetwork"] != true {
         return;
@@ -20,7 +20,7 @@ pub fn network(pod: &Pod<'_>, at: Place<'_>, faults: &mut Faults) {
         |container, at| {
             each(&container["ports"], at.field("ports"), |port, at| {
                 let (on_host, own) = (number(port, "/hostPort"), number(port, "/containerPort"));
-                // A template's are filled in when its pods are made.
+                // A template's host ports are defaulted when its pods are created.
                 if on_host != own && !(pod.is_template && on_host == 0) {
                     let why = "must match `containerPort` when `hostNetwork` is true";
                     faults.invalid(at.field("hostPort"), on_host, why);
@@ -30,7 +30,7 @@ pub fn network(pod: &Pod<'_>, at: Place<'_>, faults: &mut Faults) {
     );
 }
 
-/// The name of a CSI driver.
+/// Validates a CSI driver name.
 pub fn driver(name: &str, at: Place<'_>, faults: &mut Faults) {
     if name.is_empty() {
         faults.required(at, "");
@@ -42,7 +42,7 @@ pub fn driver(name: &str, at: Place<'_>, faults: &mut Faults) {
     faults.spelling(at, name, names::subdomain(&name.to_lowercase()));
 }
 
-/// The names that a pod has, and those that it wants.
+/// Validates the hostnames, referenced object names, DNS settings and remaining simple fields of a pod spec.
 pub fn names(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     for field in [
         "serviceAccountName",
@@ -86,7 +86,7 @@ pub fn names(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     dns(spec, at.field("dnsConfig"), faults);
 }
 
-/// The name that a pod has for itself, whatever it is called elsewhere.
+/// Validates `hostnameOverride`.
 fn hostname_override(spec: &Value, name: &str, at: Place<'_>, faults: &mut Faults) {
     const LONGEST: usize = 64;
     for other in ["setHostnameAsFQDN", "hostNetwork"] {

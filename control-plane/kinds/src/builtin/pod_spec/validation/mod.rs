@@ -1,10 +1,10 @@
-//! The rules of pods and pod templates whose violation a user should hear of here, and not from every member.
+//! Validates pods and pod templates, so that a user gets an error from the control plane instead of from every member cluster.
 //!
-//! - [`container`], [`probe`], [`environment`], [`mount`]: what runs, how it is watched, what it sees
-//! - [`volume`], [`source`], [`claim`]: where its files come from
-//! - [`resource`], [`security`], [`windows`], [`scheduling`], [`host`]: what it asks of a node
-//! - [`annotation`]: what is said of it beside its spec
-//! - [`update`]: what may change of a pod that is there
+//! - [`container`], [`probe`], [`environment`], [`mount`]: containers
+//! - [`volume`], [`source`], [`claim`]: volumes and their sources
+//! - [`resource`], [`security`], [`windows`], [`scheduling`], [`host`]: requirements on the node
+//! - [`annotation`]: well-known annotations
+//! - [`update`]: the fields that a pod update may change
 
 mod annotation;
 pub mod claim;
@@ -31,18 +31,18 @@ use crate::{
     json::{list, word},
 };
 
-/// What the rules of its parts ask of the whole pod.
+/// The pod-level context that container validation needs.
 struct Pod<'v> {
     spec: &'v Value,
-    /// The sources of the volumes that are right, by their names.
+    /// The valid volumes, by name.
     volumes: BTreeMap<&'v str, &'v Value>,
     /// Names of resource claims.
     claims: BTreeSet<&'v str>,
-    /// A template lets some things pass that a Pod may not have.
+    /// Some checks are relaxed for a pod template.
     is_template: bool,
 }
 
-/// A template at `at`.
+/// Validates the pod template at `at`.
 pub fn template(template: &Value, at: Place<'_>, faults: &mut Faults) {
     let metadata = &template["metadata"];
     faults.labels(at.field("labels"), &metadata["labels"]);
@@ -56,7 +56,7 @@ pub fn template(template: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// A Pod.
+/// Validates a Pod.
 pub fn pod(object: &Value, faults: &mut Faults) {
     let (spec, at) = (&object["spec"], Place::Root("spec"));
     let place = Place::Root("metadata.annotations");
@@ -78,7 +78,7 @@ pub fn pod(object: &Value, faults: &mut Faults) {
     }
 }
 
-/// No image has spaces around its name.
+/// Rejects images with leading or trailing whitespace.
 fn images(containers: &Value, at: Place<'_>, faults: &mut Faults) {
     each(containers, at, |container, at| {
         let image = word(&container["image"]);
@@ -89,7 +89,7 @@ fn images(containers: &Value, at: Place<'_>, faults: &mut Faults) {
     });
 }
 
-/// What holds for a Pod only when it is made.
+/// Runs the Pod checks that apply only on create.
 pub fn new_pod(object: &Value, faults: &mut Faults) {
     let (spec, at) = (&object["spec"], Place::Root("spec"));
     if !list(&spec["ephemeralContainers"]).is_empty() {
@@ -102,13 +102,13 @@ pub fn new_pod(object: &Value, faults: &mut Faults) {
     annotation::profiles(&object["metadata"], spec, at, faults);
 }
 
-/// What may not change of a Pod.
+/// Validates an update of a Pod.
 pub fn change(new: &Value, old: &Value, faults: &mut Faults) {
     annotation_change(new, old, faults);
     update::change(&new["spec"], &old["spec"], Place::Root("spec"), faults);
 }
 
-/// What may not change of a Pod's annotations, and what is wrong with them now.
+/// Validates a Pod's annotations on update.
 pub fn annotation_change(new: &Value, old: &Value, faults: &mut Faults) {
     let at = Place::Root("metadata.annotations");
     annotation::change(&new["metadata"], &old["metadata"], at, faults);
@@ -139,8 +139,8 @@ fn check(spec: &Value, name: &str, at: Place<'_>, is_template: bool, faults: &mu
     environment::from_files(spec, at, faults);
 }
 
-/// The selector of a workload is not empty and matches the labels of its template. `kind` is named in the text.
-/// Whether it can be read.
+/// Checks that a workload's selector is not empty and matches its template's labels. `kind` appears in the error message.
+/// Returns whether the selector parses.
 pub fn selected(object: &Value, kind: &str, faults: &mut Faults) -> bool {
     let (spec, at) = (&object["spec"], Place::Root("spec"));
     let (selector, place) = (&spec["selector"], at.field("selector"));
@@ -167,7 +167,7 @@ pub fn selected(object: &Value, kind: &str, faults: &mut Faults) -> bool {
     matches.is_some()
 }
 
-/// Whether a selector matches the labels of a template; an absent one matches nothing. `None`: it is none.
+/// Returns whether a selector matches a template's labels, or `None` if it is invalid. An absent selector matches nothing.
 pub fn matches(selector: &Value, template: &Value) -> Option<bool> {
     if selector.is_null() {
         return Some(false);

@@ -1,4 +1,4 @@
-//! What of a pod's volumes a container sees, as files and as devices.
+//! Validates a container's `volumeMounts` and `volumeDevices`.
 
 use std::collections::BTreeSet;
 
@@ -10,14 +10,14 @@ use crate::{
     json::{list, word},
 };
 
-/// A path does not lead out of where it begins.
+/// Rejects a path that contains `..`.
 pub fn no_steps_back(path: &str, at: Place<'_>, faults: &mut Faults) {
     if path.split('/').any(|part| part == "..") {
         faults.invalid(at, path, "must not contain '..'");
     }
 }
 
-/// A path within a volume.
+/// Requires a relative path without `..`.
 pub fn descending(path: &str, at: Place<'_>, faults: &mut Faults) {
     if path.starts_with('/') {
         faults.invalid(at, path, "must be a relative path");
@@ -25,7 +25,7 @@ pub fn descending(path: &str, at: Place<'_>, faults: &mut Faults) {
     no_steps_back(path, at, faults);
 }
 
-/// Whether one of a container's other uses of volumes has this in a field.
+/// Returns whether any element of `others` has `value` in `field`.
 fn is_taken(others: &Value, field: &str, value: &str) -> bool {
     list(others)
         .iter()
@@ -35,7 +35,7 @@ fn is_taken(others: &Value, field: &str, value: &str) -> bool {
 pub fn mounts(pod: &Pod<'_>, container: &Value, at: Place<'_>, faults: &mut Faults) {
     let devices = &container["volumeDevices"];
     let mut paths = BTreeSet::new();
-    // The reference server names the list for some faults, and the element for others.
+    // kube-apiserver reports some errors at the list and others at the element.
     each(&container["volumeMounts"], at, |mount, place| {
         let (name, path) = (word(&mount["name"]), word(&mount["mountPath"]));
         if name.is_empty() {

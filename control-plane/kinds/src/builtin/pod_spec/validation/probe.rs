@@ -1,4 +1,4 @@
-//! How containers are watched, and what is done when they start and stop.
+//! Validates probes and lifecycle hooks.
 
 use evenkeel_shared::validate::names;
 use serde_json::Value;
@@ -9,7 +9,7 @@ use crate::{
     json::{list, number, word},
 };
 
-/// The probe that is called `name`, when there is one.
+/// Validates the probe in the container field `name`, if it is set.
 pub fn probe(name: &str, probe: &Value, at: Place<'_>, faults: &mut Faults) {
     if probe.is_null() {
         return;
@@ -39,7 +39,7 @@ pub fn probe(name: &str, probe: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// What is done after the start and before the end of a container.
+/// Validates the `postStart` and `preStop` hooks and `stopSignal`.
 pub fn lifecycle(pod: &Pod<'_>, lifecycle: &Value, at: Place<'_>, faults: &mut Faults) {
     let at = at.field("lifecycle");
     if let Some(signal) = lifecycle["stopSignal"].as_str() {
@@ -63,7 +63,7 @@ pub fn lifecycle(pod: &Pod<'_>, lifecycle: &Value, at: Place<'_>, faults: &mut F
     }
 }
 
-/// The signals that end a container: those of Linux, and those that Windows has too.
+/// Validates `stopSignal` against the signals of the pod's operating system.
 fn stop_signal(signal: &str, system: &str, at: Place<'_>, faults: &mut Faults) {
     const PLAIN: &str = "ABRT ALRM BUS CHLD CLD CONT FPE HUP ILL INT IO IOT KILL PIPE POLL PROF PWR QUIT SEGV STKFLT STOP SYS TERM TRAP TSTP TTIN TTOU URG USR1 USR2 VTALRM WINCH XCPU XFSZ RTMIN RTMAX";
     let known = match system {
@@ -88,7 +88,7 @@ fn stop_signal(signal: &str, system: &str, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// Exactly one of the handlers that are known here.
+/// Requires exactly one of the `known` handler types, and validates it.
 fn handler(handler: &Value, known: &[&str], at: Place<'_>, faults: &mut Faults) {
     let mut given = known.iter().filter(|name| !handler[**name].is_null());
     let Some(first) = given.next() else {

@@ -1,4 +1,4 @@
-//! What containers and pods ask for and are limited to.
+//! Validates the resource requests, limits and claims of containers and pods.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,7 +34,7 @@ const NATIVE: [&str; 20] = [
     "storage",
 ];
 
-/// Resources that are counted in whole ones.
+/// Resources whose quantities must be integers.
 const COUNTED: [&str; 9] = [
     "configmaps",
     "persistentvolumeclaims",
@@ -51,7 +51,7 @@ pub fn is_huge_page(name: &str) -> bool {
     name.starts_with("hugepages-")
 }
 
-/// Whether an amount of memory is whole pages of the size that the name of the resource says.
+/// Returns whether a quantity is a multiple of the page size in the resource name.
 fn is_whole_pages(name: &str, amount: &Quantity) -> bool {
     let size = name.strip_prefix("hugepages-").map(str::parse::<Quantity>);
     size.is_some_and(|size| {
@@ -62,24 +62,24 @@ fn is_whole_pages(name: &str, amount: &Quantity) -> bool {
     })
 }
 
-/// Whether Kubernetes itself knows what it is.
+/// Returns whether a resource name is unprefixed or in the `kubernetes.io` domain.
 fn is_native(name: &str) -> bool {
     !name.contains('/') || name.contains("kubernetes.io/")
 }
 
-/// Whether it is a device of somebody else.
+/// Returns whether a resource is an extended resource.
 fn is_extended(name: &str) -> bool {
     !is_native(name)
         && !name.starts_with("requests.")
         && names::qualified_name(&format!("requests.{name}")).is_empty()
 }
 
-/// Whether more of it may be promised than there is.
+/// Returns whether a resource's request may be lower than its limit.
 pub fn may_be_overcommitted(name: &str) -> bool {
     is_native(name) && !is_huge_page(name)
 }
 
-/// The name of a resource that something is counted by. Whether nothing is wrong with it.
+/// Validates a resource name and returns whether it is valid.
 pub fn name(name: &str, at: Place<'_>, faults: &mut Faults) -> bool {
     let wrong = names::qualified_name(name);
     let is_spelled = wrong.is_empty();
@@ -95,7 +95,7 @@ pub fn name(name: &str, at: Place<'_>, faults: &mut Faults) -> bool {
     is_spelled && is_known
 }
 
-/// The name of a resource that a container may ask for.
+/// Validates a resource name in a container.
 pub fn container_name(resource: &str, at: Place<'_>, faults: &mut Faults) {
     name(resource, at, faults);
     if !resource.contains('/') {
@@ -110,7 +110,7 @@ pub fn container_name(resource: &str, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// An amount of a resource is not negative, and whole where it is counted.
+/// Checks that a quantity is not negative, and is an integer for countable resources.
 pub fn amount(resource: &str, value: &Value, at: Place<'_>, faults: &mut Faults) {
     let Some(amount) = quantity(value) else {
         return;
@@ -125,7 +125,7 @@ pub fn amount(resource: &str, value: &Value, at: Place<'_>, faults: &mut Faults)
     }
 }
 
-/// The resources of a container. `claims`: names of the pod's resource claims.
+/// Validates a container's resources. `claims` holds the names of the pod's resource claims.
 pub fn of_container(
     resources: &Value,
     claims: &BTreeSet<&str>,
@@ -153,7 +153,7 @@ pub fn of_container(
     });
 }
 
-/// A container uses a claim once: all of it, or some of its requests.
+/// Rejects duplicate uses of a claim. A container uses either the whole claim or distinct requests of it.
 fn claimed(
     name: &str,
     request: &str,
@@ -178,7 +178,7 @@ fn claimed(
     }
 }
 
-/// The resources of a pod as a whole.
+/// Validates pod-level resources.
 pub fn of_pod(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     let resources = &spec["resources"];
     if resources.is_null() {
@@ -202,7 +202,7 @@ pub fn of_pod(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     enough(spec, at, faults);
 }
 
-/// What a pod as a whole may use is enough for its containers.
+/// Checks that the pod-level resources cover those of the containers.
 fn enough(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     let amounts = |holder: &Value, field: &str| {
         let amounts = holder["resources"][field].clone();
@@ -212,7 +212,7 @@ fn enough(spec: &Value, at: Place<'_>, faults: &mut Faults) {
         let of_pod = amounts(spec, field);
         let all = together(spec, |container| amounts(container, field));
         for (name, needed) in all {
-            // Limits may add up to more, but for pages, which are promised whole.
+            // Container limits may add up to more than the pod's, except for huge pages, which cannot be overcommitted.
             let counts = field == "requests" || is_huge_page(&name);
             if let Some(given) = of_pod.get(&name).filter(|given| counts && **given < needed) {
                 let why = format!(
@@ -239,8 +239,8 @@ fn enough(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     );
 }
 
-/// What the containers of a pod have together: those that run beside each other, or one that runs before them and those
-/// that were started until then, whichever is more.
+/// Aggregates container resources: the larger of the sum of all regular containers and sidecars, and the peak of any init
+/// container plus the sidecars that started before it.
 fn together(
     spec: &Value,
     of: impl Fn(&Value) -> BTreeMap<String, Quantity>,
@@ -270,7 +270,7 @@ fn together(
     all
 }
 
-/// Raises each amount to the other one where that is greater.
+/// Sets each quantity to the maximum of itself and its counterpart in `others`.
 fn grow(amounts: &mut BTreeMap<String, Quantity>, others: BTreeMap<String, Quantity>) {
     for (name, other) in others {
         let amount = amounts.entry(name).or_insert(other);
@@ -280,7 +280,7 @@ fn grow(amounts: &mut BTreeMap<String, Quantity>, others: BTreeMap<String, Quant
     }
 }
 
-/// What a pod needs beyond its containers.
+/// Validates pod overhead.
 pub fn overhead(amounts: &Value, at: Place<'_>, faults: &mut Faults) {
     let place = at.field("limits");
     for (resource, value) in amounts.as_object().into_iter().flatten() {
@@ -339,7 +339,7 @@ fn requirements(
     }
 }
 
-/// Claims of devices.
+/// Validates `spec.resourceClaims`.
 pub fn claims(claims: &Value, at: Place<'_>, faults: &mut Faults) {
     let mut names = BTreeSet::new();
     each(claims, at, |claim, at| {

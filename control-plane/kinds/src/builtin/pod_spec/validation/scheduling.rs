@@ -1,4 +1,4 @@
-//! On which nodes a pod may run.
+//! Validates a pod's node selector, affinity, tolerations, topology spread constraints and gates.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,6 @@ use crate::{
     json::{list, word},
 };
 
-/// All of a pod's spec that is about nodes.
 pub fn scheduling(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     faults.labels(at.field("nodeSelector"), &spec["nodeSelector"]);
     affinity(&spec["affinity"], at.field("affinity"), faults);
@@ -46,7 +45,7 @@ fn affinity(affinity: &Value, at: Place<'_>, faults: &mut Faults) {
     node_selector(&nodes[REQUIRED], place.field(REQUIRED), faults);
     each(&nodes[PREFERRED], place.field(PREFERRED), |term, at| {
         weight(term, at, faults);
-        // Values that no label has are let pass where nothing depends on them.
+        // Invalid label values are allowed in preferred terms.
         node_term(&term["preference"], false, at.field("preference"), faults);
     });
     for kind in ["podAffinity", "podAntiAffinity"] {
@@ -72,7 +71,7 @@ fn weight(term: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// A selector of nodes, when there is one.
+/// Validates a NodeSelector, if it is set.
 pub fn node_selector(selector: &Value, at: Place<'_>, faults: &mut Faults) {
     if selector.is_null() {
         return;
@@ -145,7 +144,7 @@ fn node_term(term: &Value, check_values: bool, at: Place<'_>, faults: &mut Fault
     });
 }
 
-/// Pods that a pod wants beside it, or not.
+/// Validates a pod affinity or anti-affinity term.
 fn pod_term(term: &Value, at: Place<'_>, faults: &mut Faults) {
     for selector in ["labelSelector", "namespaceSelector"] {
         faults.selector(at.field(selector), &term[selector]);
@@ -161,7 +160,7 @@ fn pod_term(term: &Value, at: Place<'_>, faults: &mut Faults) {
     faults.qualified_name(at, key);
 }
 
-/// Keys whose values are taken from the pod itself.
+/// Validates `matchLabelKeys` and `mismatchLabelKeys`.
 fn label_keys(term: &Value, at: Place<'_>, faults: &mut Faults) {
     let selector = &term["labelSelector"];
     for field in ["matchLabelKeys", "mismatchLabelKeys"] {
@@ -199,7 +198,6 @@ fn label_keys(term: &Value, at: Place<'_>, faults: &mut Faults) {
     );
 }
 
-/// Taints of nodes that a pod puts up with.
 pub fn tolerations(tolerations: &Value, at: Place<'_>, faults: &mut Faults) {
     each(tolerations, at, |toleration, at| {
         let part = |field: &str| word(&toleration[field]);
@@ -240,7 +238,6 @@ pub fn tolerations(tolerations: &Value, at: Place<'_>, faults: &mut Faults) {
     });
 }
 
-/// What a taint does to pods that do not tolerate it.
 pub fn taint_effect(effect: &Value, at: Place<'_>, faults: &mut Faults) {
     let known = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
     faults.word_of(at, effect, &known);

@@ -1,4 +1,4 @@
-//! Who containers run as, and what they may do.
+//! Validates the security contexts of pods and containers.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::{
     json::{list, word},
 };
 
-/// The greatest number of a user or a group.
+/// The highest user or group ID.
 const LAST_ID: i64 = i32::MAX as i64;
 
 fn ids(context: &Value, at: Place<'_>, fields: &[&str], faults: &mut Faults) {
@@ -19,7 +19,7 @@ fn ids(context: &Value, at: Place<'_>, fields: &[&str], faults: &mut Faults) {
     }
 }
 
-/// The security context of a container. `spec`: that of its pod.
+/// Validates a container's security context. `spec` is the pod spec.
 pub fn of_container(spec: &Value, context: &Value, at: Place<'_>, faults: &mut Faults) {
     if context.is_null() {
         return;
@@ -54,7 +54,7 @@ pub fn of_container(spec: &Value, context: &Value, at: Place<'_>, faults: &mut F
     }
 }
 
-/// The security context of a pod. `at`: its spec.
+/// Validates a pod's security context and related fields. `at` is the path of the pod spec.
 pub fn of_pod(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     host_users(spec, at, faults);
     operating_system(spec, at, faults);
@@ -130,7 +130,6 @@ fn profiles(context: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// Parameters of the kernel.
 fn sysctls(spec: &Value, sysctls: &Value, at: Place<'_>, faults: &mut Faults) {
     let mut names = BTreeSet::new();
     each(sysctls, at, |sysctl, at| {
@@ -172,7 +171,7 @@ fn is_sysctl(name: &str) -> bool {
         })
 }
 
-/// A pod with users of its own shares nothing else of the host.
+/// Rejects host namespaces and volume devices in a pod with its own user namespace (`hostUsers: false`).
 fn host_users(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     if spec["hostUsers"] != false {
         return;
@@ -193,7 +192,7 @@ fn host_users(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     });
 }
 
-/// Calls `check` with each container of all three kinds. `at`: the pod's spec.
+/// Calls `check` with each init, regular and ephemeral container. `at` is the path of the pod spec.
 pub fn every_container<'v>(
     spec: &'v Value,
     at: Place<'_>,
@@ -204,10 +203,10 @@ pub fn every_container<'v>(
     }
 }
 
-/// A pod for one system has nothing that only the other knows.
+/// Rejects fields that the operating system in `spec.os` does not support.
 fn operating_system(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     const OF_POD: [&str; 4] = ["hostUsers", "hostPID", "hostIPC", "shareProcessNamespace"];
-    // There, an absent one is false.
+    // For these fields, false is the same as unset.
     const SWITCHES: [&str; 2] = ["hostPID", "hostIPC"];
     const OF_CONTEXT: [&str; 11] = [
         "appArmorProfile",

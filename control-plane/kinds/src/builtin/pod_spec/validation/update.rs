@@ -1,4 +1,4 @@
-//! What may change of a pod that is there: little, since it runs.
+//! Validates updates of a pod's spec, most of which is immutable.
 
 use serde_json::{Value, json};
 
@@ -8,7 +8,6 @@ use crate::{
     json::{changed_fields, drop_field, keep, list, number, word},
 };
 
-/// Checks the change of a Pod's spec.
 pub fn change(new: &Value, old: &Value, at: Place<'_>, faults: &mut Faults) {
     for field in ["containers", "initContainers"] {
         if list(&new[field]).len() != list(&old[field]).len() {
@@ -16,7 +15,7 @@ pub fn change(new: &Value, old: &Value, at: Place<'_>, faults: &mut Faults) {
             faults.forbidden(at.field(field), why);
             return;
         }
-        // The reference server looks at them a second time then.
+        // kube-apiserver validates the images twice on update.
         super::images(&new[field], at.field(field), faults);
         each(&new[field], at.field(field), |container, at| {
             if word(&container["image"]).is_empty() {
@@ -84,7 +83,7 @@ pub fn change(new: &Value, old: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// A pod that waits for its gates may be told to run on fewer nodes, and not on others.
+/// Checks that an update of a pod with scheduling gates only narrows its node selector and node affinity.
 fn narrower(new: &Value, old: &Value, at: Place<'_>, faults: &mut Faults) {
     let (selector, before) = (&new["nodeSelector"], &old["nodeSelector"]);
     let mut labels = before.as_object().into_iter().flatten();
@@ -125,7 +124,7 @@ fn narrower(new: &Value, old: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// The spec of a pod with what may change as it was. A pod that waits for its gates may still be told where to run.
+/// Returns the new spec with all permitted changes reverted. A gated pod may also change its node selector and node affinity.
 fn following(new: &Value, old: &Value, is_gated: bool) -> Value {
     let mut spec = new.clone();
     let gated: &[&str] = if is_gated { &["nodeSelector"] } else { &[] };

@@ -1,4 +1,4 @@
-//! The volumes of a pod: each has a name of its own and comes from one source.
+//! Validates a pod's volumes: each needs a unique name and exactly one source.
 
 use std::collections::BTreeMap;
 
@@ -11,15 +11,15 @@ use crate::{
     json::{list, word},
 };
 
-/// Where a volume may come from: the field, how the reference server calls it when it is one too many, how it calls the
-/// place of what is wrong in it, and its rules.
+/// A volume source type: its field, kube-apiserver's name for it in the "more than 1 volume type" error, its name in the paths
+/// of other errors, and its check.
 struct Source(&'static str, &'static str, &'static str, Check);
 
 const fn same(field: &'static str, check: Check) -> Source {
     Source(field, field, field, check)
 }
 
-/// In the order in which the reference server looks.
+/// The volume sources, in the order in which kube-apiserver checks them.
 const SOURCES: [Source; 29] = [
     same("emptyDir", source::empty_dir),
     same("hostPath", source::host_path),
@@ -80,7 +80,7 @@ const SOURCES: [Source; 29] = [
     same("ephemeral", source::ephemeral),
 ];
 
-/// The volumes that are right, by their names. `pod`: the name of the Pod, empty in a template. `at`: the pod's spec.
+/// Validates volumes and returns the valid ones by name. `pod` is the pod's name, empty in a template; `at` is its spec's path.
 pub fn volumes<'v>(
     volumes: &'v Value,
     pod: &str,
@@ -89,7 +89,7 @@ pub fn volumes<'v>(
     faults: &mut Faults,
 ) -> BTreeMap<&'v str, &'v Value> {
     let mut good = BTreeMap::new();
-    // Claims that come with the pod are called after it.
+    // The claim of an ephemeral volume is named `POD-VOLUME`.
     let is_made = |claim: &str| {
         let claim = claim
             .strip_prefix(pod)
@@ -124,7 +124,7 @@ pub fn volumes<'v>(
     good
 }
 
-/// What is made of the name of a volume.
+/// Validates the names derived from a volume's name: an ephemeral volume's claim, and the iSCSI name and portal.
 fn named(volume: &Value, name: &str, pod: &str, at: Place<'_>, faults: &mut Faults) {
     if !volume["ephemeral"].is_null() && !pod.is_empty() && !name.is_empty() {
         let claim = format!("{pod}-{name}");
@@ -139,7 +139,7 @@ fn named(volume: &Value, name: &str, pod: &str, at: Place<'_>, faults: &mut Faul
     }
 }
 
-/// Where a PersistentVolume is: its own spec has the source. `at`: that spec.
+/// Validates a PersistentVolume's source, which is inline in its spec. `at` is the path of the spec.
 pub fn persistent(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     let is_given = one_source(spec, at, faults, source::persistent::differing);
     let local = &spec["local"];
@@ -153,8 +153,8 @@ pub fn persistent(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// Checks where a volume comes from, which is one place; whether there is one. `differing`: the rules of sources that are
-/// not the usual ones.
+/// Validates a volume's source, rejects any further ones, and returns whether there is one. `check_for` overrides the check
+/// of a source type.
 fn one_source(
     volume: &Value,
     at: Place<'_>,

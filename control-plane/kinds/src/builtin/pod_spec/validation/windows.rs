@@ -1,4 +1,4 @@
-//! What only pods on Windows have.
+//! Validates the Windows options of pods and containers.
 
 use serde_json::Value;
 
@@ -8,7 +8,7 @@ use crate::{
     json::word,
 };
 
-/// The options of a security context, of a pod or of a container.
+/// Validates the `windowsOptions` of a security context.
 pub fn options(options: &Value, at: Place<'_>, faults: &mut Faults) {
     const MOST_KIB: usize = 64;
     if let Some(name) = options["gmsaCredentialSpecName"].as_str() {
@@ -31,7 +31,7 @@ pub fn options(options: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// What is wrong with `USER` or `DOMAIN\USER`.
+/// Returns the errors in a user name of the form `USER` or `DOMAIN\USER`.
 fn user_name(name: &str) -> Vec<String> {
     const LONGEST_DOMAIN: usize = 256;
     const LONGEST_USER: usize = 104;
@@ -94,7 +94,7 @@ fn is_dns(domain: &str) -> bool {
     })
 }
 
-/// Containers that are processes of their host: all of a pod are, or none.
+/// Checks that either all containers or none are HostProcess containers, and that they use the host network.
 pub fn host_process(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     let of = |holder: &Value| holder["securityContext"]["windowsOptions"]["hostProcess"].as_bool();
     let of_pod = of(spec);
@@ -126,7 +126,7 @@ pub fn host_process(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// Whether a pod says that it is for this system.
+/// Returns whether `spec.os.name` is `system`.
 pub fn is_for(spec: &Value, system: &str) -> bool {
     word(&spec["os"]["name"]) == system
 }

@@ -1,6 +1,6 @@
-//! The rules of each source that a volume may come from.
+//! Validates each type of volume source.
 //!
-//! - [`persistent`]: those of PersistentVolumes that differ
+//! - [`persistent`]: the sources whose rules differ in a PersistentVolume
 
 pub mod persistent;
 
@@ -20,10 +20,10 @@ use crate::{
     json::{list, pairs, word},
 };
 
-/// Checks a source at its place.
+/// Validates a volume source at a field path.
 pub type Check = fn(&Value, Place<'_>, &mut Faults);
 
-/// The mode of a file.
+/// Validates a file mode.
 pub fn mode(mode: &Value, at: Place<'_>, faults: &mut Faults) {
     if let Some(mode) = mode.as_i64()
         && !(0..=0o777).contains(&mode)
@@ -33,7 +33,7 @@ pub fn mode(mode: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// The path of a file in a volume whose files the kubelet writes: it keeps names with two dots for itself.
+/// Validates the path of a file that the kubelet writes into a volume. Names that start with `..` are reserved.
 pub fn written(path: &str, at: Place<'_>, faults: &mut Faults) {
     descending(path, at, faults);
     if path.starts_with("..") && !path.starts_with("../") {
@@ -41,7 +41,7 @@ pub fn written(path: &str, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// The `path` of the file at `at`.
+/// Requires and validates the `path` field of the item at `at`.
 pub fn relative(path: &str, at: Place<'_>, faults: &mut Faults) {
     if path.is_empty() {
         faults.required(at.field("path"), "");
@@ -109,7 +109,7 @@ pub fn nfs(source: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// What is said of the portal of a disk whose name and portal are too long together.
+/// The error for an iSCSI volume whose name and target portal are too long together.
 pub const LONG_PORTAL: &str = "Total length of <volume name>:<iscsi.targetPortal> must be under 64 characters if iscsi.initiatorName is specified.";
 
 pub fn iscsi(source: &Value, at: Place<'_>, faults: &mut Faults) {
@@ -124,7 +124,7 @@ pub fn iscsi(source: &Value, at: Place<'_>, faults: &mut Faults) {
     login(source, at, faults);
 }
 
-/// The unit of a disk, and the secret that who logs in needs.
+/// Validates the iSCSI LUN, and requires a secret for CHAP authentication.
 fn login(source: &Value, at: Place<'_>, faults: &mut Faults) {
     faults.within(at.field("lun"), &source["lun"], 0, 255);
     let has_login = ["chapAuthDiscovery", "chapAuthSession"]
@@ -135,8 +135,8 @@ fn login(source: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// What is wrong with the name of a disk or of who uses it: `iqn.2001-04.com.example:disk`, `eui.` and 16 characters,
-/// or `naa.` and 32.
+/// Returns the error in an iSCSI target or initiator name. Valid forms are `iqn.2001-04.com.example:disk`, `eui.` with 16
+/// characters, and `naa.` with 32.
 fn qualified_disk(name: &str) -> Option<&'static str> {
     let is_word = |text: &str, length: usize| {
         text.len() == length && text.bytes().all(|byte| byte.is_ascii_alphanumeric())
@@ -175,7 +175,7 @@ fn is_iqn(name: &str) -> bool {
         && !disk.contains(|letter: char| letter.is_whitespace() || ",;*&$|".contains(letter))
 }
 
-/// A disk of a cloud, which `id` names, and one of its partitions.
+/// Validates a cloud disk's partition, and requires its ID in the field `id`.
 pub fn disk(source: &Value, id: &str, at: Place<'_>, faults: &mut Faults) {
     faults.needed(source, at, &[id]);
     let partition = source["partition"].as_i64().unwrap_or_default();
@@ -185,7 +185,7 @@ pub fn disk(source: &Value, id: &str, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// A secret that is there has a name.
+/// Requires a name in `secretRef`, if it is set.
 pub fn secret_name(source: &Value, at: Place<'_>, faults: &mut Faults) {
     let secret = &source["secretRef"];
     if !secret.is_null() {
@@ -351,7 +351,6 @@ pub fn image(source: &Value, is_template: bool, at: Place<'_>, faults: &mut Faul
     faults.word_of(at.field("pullPolicy"), &source["pullPolicy"], &known);
 }
 
-/// Several sources in one folder.
 pub fn projected(source: &Value, at: Place<'_>, faults: &mut Faults) {
     mode(&source["defaultMode"], at.field("defaultMode"), faults);
     let mut paths = BTreeSet::new();
@@ -433,7 +432,7 @@ fn trust_bundle(bundle: &Value, at: Place<'_>, faults: &mut Faults) {
             if name.is_empty() {
                 faults.required(at, "must be a valid object name");
             }
-            // That of a signer's begins with the signer, whose slash is a colon.
+            // A signer-linked bundle's name starts with the signer name, with colons in place of slashes.
             let own = name.rsplit_once(':').map_or(name, |(_, own)| own);
             for why in names::subdomain(own) {
                 let why = format!("not a valid clustertrustbundlename: {why}");
@@ -456,7 +455,7 @@ fn trust_bundle(bundle: &Value, at: Place<'_>, faults: &mut Faults) {
     relative(word(&bundle["path"]), at, faults);
 }
 
-/// Where the parts of a pod's own certificate go.
+/// The fields of a `podCertificate` projection that hold file paths.
 const CERTIFICATE_PATHS: [&str; 3] = ["credentialBundlePath", "keyPath", "certificateChainPath"];
 
 fn pod_certificate(certificate: &Value, at: Place<'_>, faults: &mut Faults) {

@@ -1,4 +1,4 @@
-//! Sources of PersistentVolumes that have rules of their own: their secrets are in a namespace.
+//! Validates the volume sources whose rules differ in a PersistentVolume, mainly because secret references need a namespace.
 
 use serde_json::Value;
 
@@ -9,7 +9,7 @@ use crate::{
     json::word,
 };
 
-/// The rules of a source that differ from those in a pod.
+/// Returns the PersistentVolume check for a source, or `None` if it is the same as in a pod.
 pub fn differing(source: &str) -> Option<Check> {
     Some(match source {
         "csi" => csi,
@@ -97,7 +97,7 @@ fn azure_file(source: &Value, at: Place<'_>, faults: &mut Faults) {
     }
 }
 
-/// A folder of a node.
+/// Validates a `local` volume source.
 pub fn local(source: &Value, at: Place<'_>, faults: &mut Faults) {
     match word(&source["path"]) {
         "" => faults.required(at.field("path"), ""),
