@@ -1,4 +1,4 @@
-//! The clocks of this process: the one place where they are read.
+//! The wall clock and the monotonic clock of this process.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,35 +6,35 @@ use evenkeel_api::auth;
 use jiff::Timestamp;
 use tokio::time::Instant;
 
-/// The wall clock: for what people and certificates see, never for a verdict about silence.
+/// Returns the wall-clock time, for timestamps and certificates. Heartbeat ages use [`Stopwatch`], which cannot jump.
 #[expect(
     clippy::disallowed_methods,
-    reason = "this is the shell's one reading of the wall clock"
+    reason = "the only place that reads the wall clock"
 )]
 pub fn now() -> Timestamp {
     Timestamp::now()
 }
 
-/// The wall clock, to hand on.
+/// Returns the wall clock as an injectable function.
 pub fn wall() -> auth::Clock {
     Arc::new(now)
 }
 
-/// A monotonic clock with its origin. Tests pause it with tokio's.
+/// A monotonic clock that measures from its start. Tests control it by pausing tokio's time.
 #[derive(Clone, Copy, Debug)]
 pub struct Stopwatch {
     origin: Instant,
 }
 
 impl Stopwatch {
-    /// Starts now.
+    /// Starts a stopwatch at the current instant.
     pub fn start() -> Self {
         Self {
             origin: Instant::now(),
         }
     }
 
-    /// The time since its origin.
+    /// Returns the time since the start.
     pub fn read(&self) -> Duration {
         self.origin.elapsed()
     }

@@ -1,22 +1,20 @@
-//! The central program: an API server with the controllers that judge, sync and place.
+//! The control plane: an API server, and the controllers that monitor clusters, propagate workloads and sync hosted clusters.
 //!
-//! Controllers keep no truth of their own: each subscribes to the kinds that it needs, decides over a snapshot by a pure
-//! function, and writes against the revisions that the decision saw.
+//! The store is the source of truth. Each controller watches the kinds that it needs, plans over a snapshot with a pure
+//! function, and makes its writes conditional on the revisions in that snapshot.
 //!
-//! - [`evenkeel_kinds`]: what is served, and what is known of each kind
-//! - [`controllers::cluster_health`]: which clusters are alive
-//! - [`cli`]: the command line; [`server`]: putting the parts together
-//! - [`auth`]: fixed rules of agents and newcomers
+//! - [`cli`]: the command line and its subcommands
+//! - [`config`]: the flags of `serve` and their validation
+//! - [`server`]: start-up, shutdown, leader election, metrics and the audit log
+//! - [`auth`]: authentication, the authorizers for agents and bootstrap tokens, and the RBAC defaults
 //! - [`admission`]: deletion protection, and warnings about policies
-//! - [`controllers::registration`]: how a member joins
-//! - [`controllers::cluster`]: what comes and goes with a cluster
-//! - [`evenkeel_propagation`]: from templates and policies to Works, and their status back
-//! - [`controllers::rebalancer`]: placement from scratch, where somebody asks for it
-//! - [`controllers::inventory`]: clusters and placements in the shapes that other tools read
-//! - [`controllers::hosted`]: drives the sync of hosted clusters
-//! - [`pki`]: its authority, the certificate it serves, the administrator's kubeconfig
-//! - [`cache::fleet`]: the clusters in memory; [`cache::topology`]: what their nodes are like; [`evenkeel_runtime::queue`]: work by key; [`clock`]: the clocks
-//! - [`server::audit`], [`server::backup`], [`controllers::event`], [`controllers::event_ttl`], [`server::lock`], [`server::log`], [`server::metrics`]: smaller duties
+//! - [`pki`]: the CA, the serving certificate and the admin kubeconfig
+//! - [`controllers`]: one module per controller
+//! - [`cache`]: the in-memory caches of clusters and their topology
+//! - [`clock`]: the wall clock and the monotonic clock
+//!
+//! The served kinds are in [`evenkeel_kinds`], the propagation planner in [`evenkeel_propagation`], and the work queue and
+//! informer in [`evenkeel_runtime`]. docs/architecture.md gives the overview.
 
 pub mod admission;
 pub mod auth;

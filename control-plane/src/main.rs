@@ -1,4 +1,4 @@
-//! `evenkeel-control-plane`.
+//! The `evenkeel-control-plane` binary.
 
 use std::process::ExitCode;
 
@@ -80,7 +80,7 @@ async fn serve(flags: ServeFlags) -> Outcome {
     log::init(&settings)?;
     let connections = &mut settings.limits.max_connections;
     *connections = open_files::for_connections(*connections);
-    // Before anything is opened, so that an order to stop is never missed.
+    // The handlers are installed before anything is opened, so that a signal during start-up is not missed.
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let order = async move {

@@ -1,4 +1,4 @@
-//! A program started with the few files that a shell allows takes what it may have.
+//! The control plane raises a low soft limit on open files to the hard limit.
 
 use std::{
     process::{Child, Command, Stdio},
@@ -19,7 +19,7 @@ impl Drop for Running {
     }
 }
 
-/// Soft and hard limit.
+/// Returns the soft and the hard limit on open files of a process.
 fn limits(pid: u32) -> Option<(String, String)> {
     let limits = std::fs::read_to_string(format!("/proc/{pid}/limits")).ok()?;
     let line = limits
@@ -46,7 +46,7 @@ async fn more_agents_than_a_shell_allows_files() {
     let mut running = Running(started.unwrap());
     let deadline = Instant::now() + DEADLINE;
     let pid = running.0.id();
-    // Until it lowers the limit and becomes the program, the shell has what this test has.
+    // The shell has this test's limits until it lowers them and execs the control plane.
     let is_there = || {
         std::fs::read_link(format!("/proc/{pid}/exe"))
             .is_ok_and(|program| program.ends_with("evenkeel-control-plane"))
@@ -55,5 +55,8 @@ async fn more_agents_than_a_shell_allows_files() {
         assert!(Instant::now() < deadline, "{:?}", limits(pid));
         sleep(Duration::from_millis(10)).await;
     }
-    assert!(running.0.try_wait().unwrap().is_none(), "it ended");
+    assert!(
+        running.0.try_wait().unwrap().is_none(),
+        "the control plane exited"
+    );
 }

@@ -1,11 +1,11 @@
-//! The brief pass of the fuzz targets on the stable toolchain: bytes, and texts that are nearly right.
+//! A short run of the fuzz targets on the stable toolchain, with random bytes and nearly valid input.
 
 use base64::Engine as _;
 use evenkeel_tests::fuzz;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-/// Pieces that paths, queries, selectors and objects are made of, in any order.
+/// Generates input by joining `pieces` in any order, with a few random bytes in between.
 fn text(pieces: &'static [&'static str]) -> impl Strategy<Value = Vec<u8>> {
     proptest::collection::vec(
         prop_oneof![8 => proptest::sample::select(pieces).prop_map(|piece| piece.as_bytes().to_vec()), 1 => proptest::collection::vec(any::<u8>(), 0..4)],
@@ -14,7 +14,7 @@ fn text(pieces: &'static [&'static str]) -> impl Strategy<Value = Vec<u8>> {
     .prop_map(|pieces| pieces.concat())
 }
 
-/// Sets of fields that share some of their paths.
+/// Generates `fieldsV1` sets that share some of their paths.
 fn fields() -> impl Strategy<Value = Value> {
     let key = || {
         proptest::sample::select(
@@ -44,7 +44,7 @@ fn fields() -> impl Strategy<Value = Value> {
     })
 }
 
-/// Objects that are mostly of the form that the target's schemas have.
+/// Generates objects that mostly match the schemas of the fuzz target.
 fn thing() -> impl Strategy<Value = Value> {
     let scalar = || {
         proptest::sample::select(
@@ -176,7 +176,7 @@ proptest! {
     }
 }
 
-// Each of these goes through all the checks of a definition.
+// These run fewer cases, because each goes through the whole validation of a CRD.
 proptest! {
     #![proptest_config(ProptestConfig { cases: 512, failure_persistence: None, ..ProptestConfig::default() })]
 
@@ -212,7 +212,7 @@ proptest! {
     }
 }
 
-/// A patch that copies a document into itself again and again doubles it with each line.
+/// A JSON patch that repeatedly copies a document into itself doubles its size with each operation.
 #[test]
 fn a_patch_of_copies_does_not_fill_the_memory() {
     let copy = r#"{"op":"copy","from":"/a","path":"/a/-"}"#;

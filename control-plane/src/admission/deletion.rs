@@ -87,7 +87,7 @@ impl DeletionProtection {
         scopes.find_map(|scope| self.protected_content(&scope))
     }
 
-    /// Names a protected object that would be deleted with its namespace or CRD.
+    /// Returns a message that names a protected object in `scope`, which would be deleted with its namespace or CRD.
     fn protected_content(&self, scope: &Scope) -> Option<String> {
         let is_protected = |object: &Object| {
             let mut labels = object.attributes.labels.iter();

@@ -16,7 +16,7 @@ use crate::cache::fleet;
 
 /// The paths that a namespaced OverridePolicy may not write. The planner checks the result too, which covers their parents.
 const IDENTITY: [&str; 3] = ["/kind", "/metadata/name", "/metadata/namespace"];
-/// The number of warnings in one response.
+/// The maximum number of warnings in one response.
 const MOST_WARNINGS: usize = 20;
 
 /// Warns of cluster names that do not exist, of selectors that can match nothing, and of skipped namespaces. These are not
@@ -144,7 +144,7 @@ impl PolicyChecks {
         }
     }
 
-    /// Adds a warning for each name of a cluster below `value` that no Cluster has.
+    /// Adds a warning for each cluster name nested in `value` that matches no Cluster.
     fn unknown_clusters(&self, value: &Value, path: &str, warnings: &mut Vec<String>) {
         for (i, item) in items(value) {
             self.unknown_clusters(item, &format!("{path}[{i}]"), warnings);

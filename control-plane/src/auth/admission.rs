@@ -1,4 +1,4 @@
-//! What agents and bearers of bootstrap tokens may write, where the request's address alone does not say it.
+//! Admission for agents and bootstrap token users, like NodeRestriction: the checks that need the body of a request.
 
 use std::sync::Arc;
 
@@ -12,14 +12,14 @@ use serde_json::{Map, Value};
 use super::agent::{election_lease, secrets_of};
 use crate::controllers::registration::{CertificateRequest, Fleet, Verdict, judge};
 
-/// Fields of a Cluster's spec that are the operator's: an agent may set them when it makes the Cluster, and never after.
+/// The fields of a Cluster's spec that the operator owns. An agent may set them only when it creates the Cluster.
 const OPERATORS_FIELDS: [&str; 2] = ["taints", "resourceModels"];
-/// The same of the metadata: labels and finalizers decide what a member is sent and when it is let go.
+/// The metadata that the operator owns. Labels and finalizers decide what a member receives and when it is removed.
 const OPERATORS_METADATA: [&str; 4] = ["labels", "annotations", "finalizers", "ownerReferences"];
-/// Annotations of a Cluster under this prefix are the agent's.
+/// The prefix of the Cluster annotations that the agent owns.
 const AGENTS_ANNOTATIONS: &str = "agent.evenkeel.io/";
 
-/// Looks at the writes of agents and newcomers, and lets everybody else's pass.
+/// Restricts the writes of agents, and checks new CertificateSigningRequests. All other writes are admitted.
 pub struct AgentAdmission {
     fleet: Arc<dyn Fleet + Send + Sync>,
 }
@@ -57,7 +57,7 @@ impl Admission for AgentAdmission {
     }
 }
 
-/// One write, as rules see it.
+/// A create or an update under admission.
 struct Write<'a> {
     attributes: &'a Attributes,
     old: Option<&'a Value>,
@@ -88,7 +88,7 @@ impl Write<'_> {
         }
         let Some(cluster) = agent_cluster(&user.name, &user.groups) else {
             return Err(format!(
-                "a member of {AGENTS_GROUP} is named after its cluster"
+                "a user in {AGENTS_GROUP} must be named after its cluster"
             ));
         };
         match kind {
@@ -126,7 +126,7 @@ impl Write<'_> {
     fn cluster(&self, cluster: &str, fleet: &dyn Fleet) -> Result<(), String> {
         let id = text(self.new, "/spec/id");
         if text(self.new, "/spec/syncMode") != "Pull" {
-            return Err("a cluster with an agent has spec.syncMode Pull".into());
+            return Err("a cluster with an agent must have spec.syncMode Pull".into());
         }
         if let Some(old) = self.old {
             let standing = text(old, "/spec/id");
@@ -138,7 +138,7 @@ impl Write<'_> {
             }
             for field in OPERATORS_FIELDS {
                 if !same(old.pointer("/spec"), self.new.pointer("/spec"), field) {
-                    return Err(format!("spec.{field} is the operator's to change"));
+                    return Err(format!("an agent may not change spec.{field}"));
                 }
             }
             for field in OPERATORS_METADATA {
@@ -147,7 +147,7 @@ impl Write<'_> {
                     operators_metadata(self.new, field),
                 );
                 if old != new {
-                    return Err(format!("metadata.{field} is the operator's to change"));
+                    return Err(format!("an agent may not change metadata.{field}"));
                 }
             }
         }
@@ -156,16 +156,16 @@ impl Write<'_> {
             && other != cluster
         {
             return Err(format!(
-                "the cluster with id \"{id}\" is already here under the name \"{other}\": use that name, or delete that Cluster first"
+                "the cluster with id \"{id}\" is already registered as \"{other}\": use that name, or delete that Cluster first"
             ));
         }
         Ok(())
     }
 
-    /// Of a Work, an agent takes finalizers away; its status is another resource.
+    /// Allows an agent only to remove finalizers from a Work. The status is written through its subresource.
     fn work(&self) -> Result<(), String> {
         let Some(old) = self.old else {
-            return Err("an agent makes no Works".into());
+            return Err("an agent may not create Works".into());
         };
         let rest = |object: &Value| {
             let mut object = object.clone();
@@ -195,14 +195,13 @@ impl Write<'_> {
         if rest(old) != rest(self.new) || after.iter().any(|finalizer| !before.contains(finalizer))
         {
             return Err(
-                "of a Work, an agent may remove finalizers and write the status, nothing else"
-                    .into(),
+                "an agent may only remove finalizers from a Work and update its status".into(),
             );
         }
         Ok(())
     }
 
-    /// Outside its own namespace, an agent tells only of its own Cluster.
+    /// Allows an agent to record events outside its execution namespace only about its own Cluster.
     fn event(&self, cluster: &str) -> Result<(), String> {
         if self.attributes.namespace == evenkeel_shared::names::execution_namespace(cluster) {
             return Ok(());
@@ -225,7 +224,7 @@ impl Write<'_> {
             Ok(())
         } else {
             Err(format!(
-                "outside its own namespace, an agent may tell of its own Cluster \"{cluster}\" only"
+                "outside its own namespace, an agent may record events only about its Cluster \"{cluster}\""
             ))
         }
     }
@@ -238,14 +237,14 @@ impl Write<'_> {
         let fixed = user.is_in(AGENTS_GROUP) || user.is_in(BOOTSTRAP_GROUP);
         match judge(&request, fleet) {
             Verdict::Forbid(why) => Err(why),
-            // What others ask for in a wrong way fails when it is signed, as the reference server has it.
+            // Another user's invalid request is admitted and fails at signing, as in kube-apiserver.
             Verdict::Refuse(why) if fixed => Err(why),
             Verdict::Approve { .. } | Verdict::Ask | Verdict::Refuse(_) => Ok(()),
         }
     }
 }
 
-/// A part of the metadata without what an agent may change there; absent and empty are one.
+/// Returns a metadata field without the agent's own annotations, or `None` if it is absent or empty.
 fn operators_metadata(object: &Value, field: &str) -> Option<Value> {
     let mut value = object.pointer("/metadata")?.get(field)?.clone();
     if field == "annotations"
@@ -265,7 +264,7 @@ fn is_empty(value: &Value) -> bool {
     }
 }
 
-/// Absent and empty are one.
+/// Returns whether `field` is equal in both objects. An absent field equals an empty one.
 fn same(old: Option<&Value>, new: Option<&Value>, field: &str) -> bool {
     let get = |object: Option<&Value>| {
         object

@@ -1,13 +1,13 @@
-//! The fixed rule of agents, as the node authorizer's: the agent of a cluster reads and writes exactly what belongs to
-//! that cluster, and never lists the fleet.
+//! The authorizer for agents, modelled on the Node authorizer. An agent reads and writes only the objects of its own
+//! cluster, and never lists the fleet.
 //!
-//! Karmada's own agent asks for more. What of that is its own cluster's is given: its two Secrets, its leases, its
-//! Works. Refused on purpose, since each shows one member what belongs to others or to the operator:
+//! Karmada's agent needs more permissions. Those that concern its own cluster are granted: its two Secrets, its Leases and its
+//! Works. The following are denied on purpose, because each exposes other members' or the operator's objects:
 //!
-//! - the list and watch of all Clusters (it compares ids; here admission does)
-//! - the watch of all Services, and of the interpreter configurations
-//! - the creation of namespaces (the control plane makes them)
-//! - leases and Secrets under any other name
+//! - listing and watching all Clusters (Karmada's agent compares cluster IDs; here admission does that)
+//! - watching all Services and the resource interpreter configurations
+//! - creating namespaces (the control plane creates them)
+//! - Leases and Secrets under any other name
 
 use evenkeel_api::auth::{Attributes, Authorizer, Decision, UserInfo};
 use evenkeel_shared::{
@@ -17,26 +17,26 @@ use evenkeel_shared::{
 
 use super::RequesterOf;
 
-/// The behaviour of a request that names one object: the object itself, or a list or watch limited to it.
+/// The read verbs. A list or watch counts as naming an object if a field selector limits it to that name.
 const READ: &[&str] = &["get", "list", "watch"];
 const WRITE: &[&str] = &["update", "patch"];
 
-/// The Secrets of a member in `karmada-cluster`: its own token, and the one to impersonate with.
+/// Returns the names of a member's Secrets in `karmada-cluster`: its own token and its impersonation token.
 pub fn secrets_of(cluster: &str) -> Vec<String> {
-    // A cluster named `a-impersonator` would own, by its name, the second Secret of cluster `a`.
+    // Otherwise a cluster named `a-impersonator` would own the impersonation Secret of cluster `a`.
     let own = (!cluster.ends_with("-impersonator")).then(|| cluster.to_owned());
     own.into_iter()
         .chain([format!("{cluster}-impersonator")])
         .collect()
 }
 
-/// The election lease of a member's agent in `karmada-system`.
+/// Returns the name of an agent's leader election Lease in `karmada-system`.
 pub fn election_lease(cluster: &str) -> String {
     format!("karmada-agent-{cluster}")
 }
 
-/// Whether the agent of `cluster` may do this; what is wrong where it may not. `requester` tells who made a
-/// CertificateSigningRequest. What a creation is named, its body says: [`super::admission`] looks at that.
+/// Authorizes a request of the agent of `cluster`, or returns the reason for the denial. `requester` returns the creator of a
+/// CertificateSigningRequest. The name of a created object is in the body, so [`super::admission`] checks it.
 pub fn decide(
     cluster: &str,
     user: &str,
@@ -64,7 +64,7 @@ pub fn decide(
         ("cluster.karmada.io", "clusters", "") => {
             if reads && request.name.is_empty() {
                 return Err(format!(
-                    "agents do not list the fleet: limit the request with fieldSelector=metadata.name={cluster}"
+                    "agents may not list all Clusters: limit the request with fieldSelector=metadata.name={cluster}"
                 ));
             }
             own(cluster)
@@ -92,7 +92,7 @@ pub fn decide(
             if request.namespace == execution_namespace(cluster) {
                 reads || writes || verb == "create"
             } else {
-                // Events about objects without a namespace are there; admission sees which are about this cluster.
+                // Events about cluster-scoped objects go to `default`. Admission checks that they concern this cluster.
                 request.namespace == "default" && (writes || verb == "create")
             }
         }
@@ -122,10 +122,10 @@ pub fn decide(
 }
 
 fn belongs(cluster: &str) -> String {
-    format!("an agent may reach only what belongs to its own cluster, \"{cluster}\"")
+    format!("an agent may access only what belongs to its own cluster, \"{cluster}\"")
 }
 
-/// A request for a certificate may be made by anyone who needs one, and seen by whoever made it.
+/// Returns whether a request for a CertificateSigningRequest is allowed. The user may create one, and read only its own.
 pub(super) fn asks_for_certificate(
     user: &str,
     request: &Attributes,
@@ -134,7 +134,7 @@ pub(super) fn asks_for_certificate(
     match request.verb.as_str() {
         "create" => true,
         _ if request.name.is_empty() => false,
-        // One that is gone answers that it is gone.
+        // Reading one that does not exist is allowed, so that the client gets 404 instead of 403.
         "get" | "list" => requester(&request.name).is_none_or(|requester| requester == user),
         "watch" => requester(&request.name).is_some_and(|requester| requester == user),
         _ => false,
@@ -151,7 +151,7 @@ pub(super) fn is_self_review(group: &str, resource: &str) -> bool {
     )
 }
 
-/// What a client reads to learn what is served, and whether it is well.
+/// Returns whether `path` is a discovery, version or health endpoint.
 pub(super) fn is_discovery(path: &str) -> bool {
     let first = path
         .trim_start_matches('/')
@@ -164,7 +164,7 @@ pub(super) fn is_discovery(path: &str) -> bool {
     )
 }
 
-/// Judges agents by the fixed rule, finally, and leaves everybody else to others.
+/// Allows or denies every request of an agent, so RBAC cannot grant it more. It has no opinion on other users.
 pub struct AgentAuthorizer {
     requester: RequesterOf,
 }
@@ -187,7 +187,7 @@ impl Authorizer for AgentAuthorizer {
         }
         let Some(cluster) = agent_cluster(&user.name, &user.groups) else {
             return Decision::Deny(format!(
-                "a member of {AGENTS_GROUP} is named after its cluster"
+                "a user in {AGENTS_GROUP} must be named after its cluster"
             ));
         };
         match decide(cluster, &user.name, attributes, &*self.requester) {
@@ -199,7 +199,7 @@ impl Authorizer for AgentAuthorizer {
     fn rules(&self, user: &UserInfo, _namespace: &str) -> evenkeel_api::auth::Rules {
         let incomplete = user
             .is_in(AGENTS_GROUP)
-            .then(|| "agents are judged by a fixed rule".to_owned());
+            .then(|| "agents are authorized by built-in rules".to_owned());
         evenkeel_api::auth::Rules {
             rules: Vec::new(),
             incomplete,
@@ -225,7 +225,7 @@ mod tests {
         "impersonate",
     ];
 
-    /// Every resource that the control plane serves, and some that it does not, with their subresources.
+    /// Every resource that the control plane serves and some that it does not, as (group, resource, namespaced).
     const RESOURCES: &[(&str, &str, bool)] = &[
         ("cluster.karmada.io", "clusters", false),
         ("cluster.karmada.io", "clusters/status", false),
@@ -322,7 +322,7 @@ mod tests {
         "csr-of-nobody",
     ];
 
-    /// Everything that the agent of `north` may, written down once more as a list: `verbs group/resource namespace name`.
+    /// An independent list of all that the agent of `north` may do, as `verbs group/resource namespace name`.
     const ALLOWED: &str = "
         get,list,watch,create,update,patch cluster.karmada.io/clusters - north
         create                             cluster.karmada.io/clusters - -
@@ -389,7 +389,7 @@ mod tests {
         let (mut asked, mut allowed) = (0, BTreeSet::new());
         for &(group, resource, namespaced) in RESOURCES {
             let (plural, subresource) = resource.split_once('/').unwrap_or((resource, ""));
-            // A list over all namespaces has none.
+            // A list across all namespaces has an empty namespace.
             let namespaces = if namespaced {
                 [NAMESPACES, &[""]].concat()
             } else {
@@ -418,7 +418,7 @@ mod tests {
                         );
                         assert!(
                             expected || matches!(decision, Decision::Deny(_)),
-                            "no RBAC object may widen the rule"
+                            "a denial must be final, so that RBAC cannot override it"
                         );
                         asked += 1;
                         if expected {

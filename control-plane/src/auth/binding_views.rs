@@ -1,4 +1,4 @@
-//! Whoever may read a binding may read what is made of it.
+//! Lets a user who may read a binding also read its virtual resources: placement explanations and PlacementDecisions.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use evenkeel_api::auth::{Attributes, Authorizer, Decision, UserInfo};
 const BINDINGS: (&str, &str) = ("work.karmada.io", "resourcebindings");
 const CLUSTER_BINDINGS: (&str, &str) = ("work.karmada.io", "clusterresourcebindings");
 
-/// What a kind is made of, as group and plural.
+/// Returns the group and plural of the bindings that a virtual resource is computed from.
 fn source(group: &str, resource: &str) -> Option<(&'static str, &'static str)> {
     Some(match (group, resource) {
         ("placement.evenkeel.io", "placementexplanations") => BINDINGS,
@@ -19,7 +19,7 @@ fn source(group: &str, resource: &str) -> Option<(&'static str, &'static str)> {
     })
 }
 
-/// Asks another authorizer for the binding in the place of what is made of it.
+/// Authorizes a read of a virtual resource by asking another authorizer about the underlying binding.
 pub struct ReaderAuthorizer {
     rules: Arc<dyn Authorizer>,
 }
@@ -59,7 +59,7 @@ impl Authorizer for ReaderAuthorizer {
 mod tests {
     use super::*;
 
-    /// Allows what one attribute says.
+    /// Allows one resource in one namespace.
     struct Only(&'static str, &'static str);
 
     impl Authorizer for Only {

@@ -1,5 +1,5 @@
-//! The fixed rule of bootstrap tokens: their bearers may ask for the certificate of an agent, and read what they need to
-//! find the control plane. Nothing else.
+//! The authorizer for bootstrap tokens. Their users may only request an agent certificate, review their own access, and read
+//! discovery and the cluster-info ConfigMap.
 
 use evenkeel_api::auth::{Attributes, Authorizer, Decision, Rules, UserInfo};
 use evenkeel_shared::identity::{BOOTSTRAP_AGENTS_GROUP, BOOTSTRAP_GROUP};
@@ -9,7 +9,7 @@ use super::{
     agent::{asks_for_certificate, is_discovery, is_self_review},
 };
 
-/// Judges bearers of bootstrap tokens, finally, and leaves everybody else to others.
+/// Allows or denies every request of a bootstrap token user. It has no opinion on other users.
 pub struct NewcomerAuthorizer {
     requester: RequesterOf,
 }
@@ -51,7 +51,7 @@ impl Authorizer for NewcomerAuthorizer {
         if allowed {
             Decision::Allow
         } else {
-            Decision::Deny("a bootstrap token may only ask for the certificate of an agent".into())
+            Decision::Deny("a bootstrap token may only request an agent certificate".into())
         }
     }
 
@@ -60,7 +60,7 @@ impl Authorizer for NewcomerAuthorizer {
             rules: Vec::new(),
             incomplete: user
                 .is_in(BOOTSTRAP_GROUP)
-                .then(|| "bootstrap tokens are judged by a fixed rule".to_owned()),
+                .then(|| "bootstrap tokens are authorized by built-in rules".to_owned()),
         }
     }
 }

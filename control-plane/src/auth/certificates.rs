@@ -1,4 +1,4 @@
-//! Client certificates, and what became of those of clusters that were removed.
+//! Client certificate authentication, with revocation for the agents of removed clusters.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use evenkeel_shared::identity::{REMOVED_AGENTS_GROUP, agent_cluster};
 
 use crate::{controllers::registration::FleetView, pki};
 
-/// Whom certificates name. That of an agent whose cluster was removed after it was issued names nobody who may anything.
+/// Authenticates client certificates. An agent certificate issued before its cluster was removed loses all permissions.
 pub struct Certificates {
     inner: CertificateAuthenticator,
     fleet: Arc<FleetView>,

@@ -1,4 +1,4 @@
-//! The roles and bindings that are there from the start, as the reference server's, and with the fleet's kinds in them.
+//! The default RBAC roles and bindings. They follow kube-apiserver's bootstrap policy, extended by the fleet's kinds.
 
 use serde_json::{Value, json};
 
@@ -6,7 +6,7 @@ const GROUP: &str = "rbac.authorization.k8s.io";
 const READ: &[&str] = &["get", "list", "watch"];
 const WRITE: &[&str] = &["create", "delete", "deletecollection", "patch", "update"];
 
-/// Kinds of the fleet that everybody who may look may see.
+/// The fleet's resources that the `view` role may read.
 const FLEET: &[(&str, &[&str])] = &[
     (
         "apps.karmada.io",
@@ -50,7 +50,7 @@ const FLEET: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// What a team keeps in its namespace, Secrets aside.
+/// The namespaced resources that `view` may read and `edit` may write. Secrets are handled separately.
 const WORKLOADS: &[(&str, &[&str])] = &[
     (
         "",
@@ -116,7 +116,7 @@ fn cluster_binding(name: &str, role: &str, groups: &[&str]) -> Value {
     })
 }
 
-/// A role that is made of all that carry its label, with what it is made of at first written out for readers.
+/// Returns an aggregated ClusterRole. `rules` holds its initial aggregate, so that `kubectl get` shows it.
 fn aggregated(name: &str, labels: &[(&str, &str)], rules: &[Value]) -> Value {
     let mut role = cluster_role(name, labels, rules);
     let label = format!("rbac.authorization.k8s.io/aggregate-to-{name}");
@@ -128,10 +128,10 @@ fn to(name: &str) -> String {
     format!("rbac.authorization.k8s.io/aggregate-to-{name}")
 }
 
-/// One object of the defaults: its kind, its namespace, and itself without them.
+/// A default object as (kind, namespace, object). The object itself has neither kind nor namespace.
 pub type Default = (&'static str, Option<&'static str>, Value);
 
-/// All default roles and bindings.
+/// Returns all default roles and bindings.
 pub fn objects() -> Vec<Default> {
     let view: Vec<_> = rules(FLEET, READ)
         .into_iter()

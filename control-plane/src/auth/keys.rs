@@ -1,4 +1,4 @@
-//! Keeps the keys of service accounts' tokens: made at the first start, followed by a new one in time.
+//! Creates the signing key for service account tokens at the first start, and rotates it.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,10 +14,10 @@ use tokio_util::sync::CancellationToken;
 
 const PERIOD: Duration = Duration::from_hours(1);
 
-/// Brings the keys into the state that they should have now.
+/// Creates or rotates the signing keys if that is due.
 ///
 /// # Errors
-/// They cannot be read or written.
+/// Fails if the Secret that holds the keys cannot be read or written.
 pub async fn settle(client: &Client, clock: &Clock) -> Result<(), Failure> {
     let secrets = secrets(client)?;
     let standing = match client
@@ -39,11 +39,11 @@ pub async fn settle(client: &Client, clock: &Clock) -> Result<(), Failure> {
         client.update(&secrets, Some(keys::NAMESPACE), next).await
     };
     match written {
-        // Another replica was quicker.
+        // Another replica wrote the keys first.
         Err(failure) if matches!(failure.reason, "AlreadyExists" | "Conflict") => Ok(()),
         Err(failure) => Err(failure),
         Ok(_) => {
-            tracing::info!("the tokens of service accounts have a new key");
+            tracing::info!("service account signing keys updated");
             Ok(())
         }
     }
@@ -55,7 +55,7 @@ fn secrets(client: &Client) -> Result<Arc<Kind>, Failure> {
     secrets.ok_or_else(|| Failure::internal("the kind Secret is not served"))
 }
 
-/// Looks after the keys until `stop`.
+/// Reconciles the signing keys every hour until `stop` is cancelled.
 pub async fn run(client: Client, clock: Clock, stop: CancellationToken) {
     let mut ticks = tokio::time::interval(PERIOD);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -65,7 +65,7 @@ pub async fn run(client: Client, clock: Clock, stop: CancellationToken) {
             _ = ticks.tick() => {}
         }
         if let Err(failure) = settle(&client, &clock).await {
-            tracing::warn!(error = %failure.message, "the keys of service accounts' tokens stay as they are");
+            tracing::warn!(error = %failure.message, "failed to rotate the service account signing keys");
         }
     }
 }

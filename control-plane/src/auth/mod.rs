@@ -1,16 +1,16 @@
-//! Who may what in the control plane, beyond the generic rules of the API server.
+//! Authentication, authorization and admission that the control plane adds to the generic API server.
 //!
-//! Agents and bearers of bootstrap tokens are judged by fixed rules that no RBAC object widens; everybody else by RBAC.
+//! Agents and bootstrap token users are authorized by built-in rules that RBAC cannot extend. RBAC authorizes all other users.
 //!
-//! - [`setup`]: everything, for whoever puts the server together
-//! - [`defaults`]: roles and bindings that are there from the start
-//! - [`agent`]: what an agent may ask for
-//! - [`bootstrap`]: what the bearer of a bootstrap token may ask for
-//! - [`certificates`]: whose a client certificate is, and whether it still counts
-//! - [`admission`]: what either may write
-//! - [`binding_views`]: who may read what is made of bindings
-//! - [`signers`]: who approves and signs certificate requests
-//! - [`keys`]: the keys of service accounts' tokens
+//! - [`setup`]: builds the chains and creates the default objects
+//! - [`defaults`]: the default RBAC roles and bindings
+//! - [`agent`]: the authorizer for agents
+//! - [`bootstrap`]: the authorizer for bootstrap tokens
+//! - [`certificates`]: client certificate authentication and revocation
+//! - [`admission`]: restrictions on what agents and bootstrap token users write
+//! - [`binding_views`]: read access to the virtual resources of bindings
+//! - [`signers`]: permission to approve and sign CertificateSigningRequests
+//! - [`keys`]: the signing keys for service account tokens
 
 pub mod admission;
 pub mod agent;
@@ -31,11 +31,11 @@ use evenkeel_api::{
 use evenkeel_shared::identity;
 pub use setup::{Access, prepare};
 
-/// Tells who made a CertificateSigningRequest. `None`: there is no such request.
+/// Returns the user who created the named CertificateSigningRequest, or `None` if it does not exist.
 pub type RequesterOf = Arc<dyn Fn(&str) -> Option<String> + Send + Sync>;
 
-/// Whose traffic a request is: agents' renewals keep the fleet alive, and probes keep this process so; neither waits for
-/// anything else. Nor does an agent that was restarted and reads its Cluster: it renews nothing before.
+/// Returns the priority level of a request. Lease renewals and health probes must never queue behind other traffic. Neither
+/// must an agent's read of its Cluster, because a restarted agent does not renew its Lease until that read succeeds.
 pub fn lane(user: &UserInfo, attributes: &Attributes) -> Lane {
     if matches!(attributes.path.as_str(), "/healthz" | "/livez" | "/readyz") {
         return Lane::Heartbeats;

@@ -1,4 +1,4 @@
-//! All of access in one place, for whoever puts the server together.
+//! Builds the authentication, authorization and admission chains, and creates the objects that they need.
 
 use std::sync::Arc;
 
@@ -31,18 +31,18 @@ use crate::{
     pki::{Pki, kubeconfig},
 };
 
-/// The chains of a control plane, in their order.
+/// The control plane's authenticators, authorizers and admission plugins, each in evaluation order.
 pub struct Access {
     pub authenticators: Arc<[Arc<dyn Authenticator>]>,
     pub authorizers: Arc<[Arc<dyn Authorizer>]>,
     pub admissions: Vec<Arc<dyn Admission>>,
-    /// The kinds of access reviews, answered by these chains.
+    /// The review kinds, such as TokenReview and SubjectAccessReview, which these chains evaluate.
     pub reviews: Vec<Kind>,
-    /// What makes tokens of service accounts: a part of that kind.
+    /// The `token` subresource of ServiceAccounts.
     pub tokens: Subresource,
-    /// What enrolment goes by.
+    /// The index of Clusters that registration checks requests against.
     pub fleet: Arc<FleetView>,
-    /// Keeps all this in step with the store until the token given is cancelled; to be spawned.
+    /// Keeps the RBAC and Cluster indexes in sync with the store until `stop` is cancelled. The caller must spawn it.
     pub follow: BoxFuture<'static, ()>,
 }
 
@@ -96,7 +96,7 @@ impl Access {
     }
 }
 
-/// Namespaces that access and joining need.
+/// The namespaces that authentication and cluster registration need.
 const NAMESPACES: [&str; 4] = [
     "kube-system",
     "kube-public",
@@ -104,8 +104,8 @@ const NAMESPACES: [&str; 4] = [
     SYSTEM_NAMESPACE,
 ];
 
-/// Makes what is there from the start: namespaces, default roles and bindings, and cluster-info. What is there already
-/// is left as it is, save for cluster-info, which tells the server's address and authority of now.
+/// Creates the system namespaces, the default roles and bindings, and cluster-info. Existing objects are left unchanged, except
+/// that cluster-info is updated to the server's current address and CA.
 pub async fn prepare(client: &Client, pki: &Pki, server: &str) -> Result<(), Failure> {
     for name in NAMESPACES {
         ensure(

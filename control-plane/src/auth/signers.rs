@@ -1,9 +1,9 @@
-//! Who may approve and sign certificate requests for whom: as the reference server's admission, beyond the right to write
-//! `certificatesigningrequests/approval` and `/status`.
+//! Admission for CertificateSigningRequests, as in kube-apiserver. Write access to `certificatesigningrequests/approval` or
+//! `/status` is not enough:
 //!
-//! 1. Who approves or denies needs `approve` on the signer; who issues or fails a request needs `sign`.
-//! 2. The right is given for the signer's name, or for all of its domain (`example.com/*`).
-//! 3. Nobody asks the signer of clients of the API server for a certificate of `system:masters`.
+//! 1. Approving or denying a request needs `approve` on the signer. Issuing or failing it needs `sign`.
+//! 2. The permission is granted for the signer's name, or for its whole domain (`example.com/*`).
+//! 3. No user may request a `system:masters` certificate from the kube-apiserver-client signer.
 
 use std::sync::Arc;
 
@@ -17,14 +17,14 @@ use crate::controllers::registration::CertificateRequest;
 
 const GROUP: &str = "certificates.k8s.io";
 const RESOURCE: &str = "certificatesigningrequests";
-/// Signs certificates that the API server takes for those of clients.
+/// The signer of client certificates that the API server accepts.
 const CLIENTS: &str = "kubernetes.io/kube-apiserver-client";
 
-/// See the [module](self).
+/// Checks a user's permissions on the signer of a CertificateSigningRequest.
 pub struct SignerAdmission(Arc<[Arc<dyn Authorizer>]>);
 
 impl SignerAdmission {
-    /// `authorizers`: who is asked.
+    /// Creates the plugin, which checks permissions against `authorizers`.
     pub fn new(authorizers: Arc<[Arc<dyn Authorizer>]>) -> Self {
         Self(authorizers)
     }
@@ -81,7 +81,7 @@ impl Admission for SignerAdmission {
                 Ok(())
             };
         };
-        // It cannot be changed, so the old one is as good as any.
+        // The signer name is immutable, so it can be read from the old object.
         let signer = old["spec"]["signerName"].as_str().unwrap_or_default();
         let verb = match attributes.subresource.as_str() {
             "approval" => "approve",
@@ -97,7 +97,7 @@ impl Admission for SignerAdmission {
     }
 }
 
-/// Whether a write to the status does what a signer does: it changes the certificate or a condition.
+/// Returns whether a status update changes the certificate or a condition, which only a signer may do.
 fn issues(old: &Value, new: &Value) -> bool {
     ["certificate", "conditions"]
         .iter()
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
     use crate::controllers::registration::fixture::request;
 
-    /// May `verb resource/name`.
+    /// Allows one permission, written as `verb resource name`.
     struct May(&'static str);
     impl Authorizer for May {
         fn authorize(&self, _: &UserInfo, attributes: &Attributes) -> Decision {

@@ -1,4 +1,4 @@
-//! `backup` and `restore`.
+//! The `backup` and `restore` commands.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -13,14 +13,14 @@ use super::{
 };
 use crate::server::lock::{DirLock, LockError};
 
-/// For a backup to be written.
+/// The timeout for a running control plane to write the backup.
 const WITHIN: Duration = Duration::from_hours(1);
 
 #[derive(Debug, Args)]
 pub struct BackupFlags {
     #[command(flatten)]
     pub data: DataDir,
-    /// The file to write; it must not be there yet
+    /// The backup file to create. It must not exist. A running control plane writes it itself, so it needs access to the path
     #[arg(long, env = "EVENKEEL_BACKUP_TO", value_name = "FILE")]
     pub to: PathBuf,
 }
@@ -29,15 +29,15 @@ pub struct BackupFlags {
 pub struct RestoreFlags {
     #[command(flatten)]
     pub data: DataDir,
-    /// The backup to read
+    /// The backup file to restore
     #[arg(long, env = "EVENKEEL_RESTORE_FROM", value_name = "FILE")]
     pub from: PathBuf,
 }
 
-/// Why there is no backup, or nothing was restored.
+/// An error of `backup` or `restore`.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    #[error("--to: {path} is there already", path = .0.display())]
+    #[error("--to: {path} already exists", path = .0.display())]
     Exists(PathBuf),
     #[error("--to: {path}: {error}", path = path.display())]
     Path {
@@ -50,11 +50,11 @@ pub enum BackupError {
     Lock(#[from] LockError),
     #[error(transparent)]
     Open(#[from] evenkeel_store::OpenError),
-    #[error("cannot write the backup: {0}")]
+    #[error("failed to write the backup: {0}")]
     Write(String),
 }
 
-/// Writes a backup: through the control plane when it serves, else from its files.
+/// Writes a backup through the running control plane, or directly from the store if none is running.
 pub async fn backup(flags: &BackupFlags) -> Result<String, BackupError> {
     if flags.to.exists() {
         return Err(BackupError::Exists(flags.to.clone()));
@@ -90,7 +90,7 @@ pub async fn backup(flags: &BackupFlags) -> Result<String, BackupError> {
                 )
                 .await?;
             Ok(format!(
-                "{} holds revision {}, written by the control plane that serves",
+                "{} holds revision {}, written by the running control plane",
                 to.display(),
                 answer["revision"]
             ))
@@ -99,13 +99,13 @@ pub async fn backup(flags: &BackupFlags) -> Result<String, BackupError> {
     }
 }
 
-/// Fills a data directory from a backup.
+/// Restores a backup into an empty data directory.
 pub fn restore(flags: &RestoreFlags) -> Result<String, BackupError> {
     let dir = &flags.data.data_dir;
     let restored = evenkeel_store::restore(&flags.from, dir)?;
     Ok(format!(
-        "{} holds {} objects at revision {}; the certificate authority and admin.kubeconfig are not part of a backup: \
-         copy pki/ as well, or agents have to join anew",
+        "{} holds {} objects at revision {}; a backup does not include the CA or admin.kubeconfig: \
+         copy pki/ as well, or all agents must join again",
         dir.display(),
         restored.objects,
         restored.revision

@@ -1,4 +1,4 @@
-//! `migrate`: the store from the data directory into etcd, and back.
+//! The `migrate` command, which copies the store between the data directory and etcd.
 
 use std::path::PathBuf;
 
@@ -13,48 +13,48 @@ use crate::{
     server::lock::{DirLock, LockError},
 };
 
-/// Which way. No control plane may run on either store meanwhile.
+/// The direction of the migration. Stop all control planes on both stores first
 #[derive(Debug, Subcommand)]
 pub enum MigrateCommand {
-    /// From the data directory into an etcd that holds nothing under the prefix
+    /// Copy the embedded store into etcd. The etcd prefix must be empty
     ToEtcd(MigrateFlags),
-    /// From etcd into a data directory that has no store
+    /// Copy the store from etcd into a data directory that has no store yet
     FromEtcd(MigrateFlags),
 }
 
-/// The two stores.
+/// The data directory and the etcd connection.
 #[derive(Debug, Args)]
 pub struct MigrateFlags {
     #[command(flatten)]
     pub data: DataDir,
-    /// etcd://HOST:PORT,…/PREFIX, or etcds://… over TLS
+    /// The etcd cluster and key prefix: etcd://HOST:PORT,…/PREFIX, or etcds://… for TLS
     #[arg(long, env = "EVENKEEL_STORE", value_name = "STORE")]
     pub store: String,
-    /// Certificates in PEM that etcd's are checked against [default: the system's]
+    /// PEM file with the CA certificates that verify etcd's serving certificate [default: the system's trust store]
     #[arg(long, env = "EVENKEEL_ETCD_CA", value_name = "FILE")]
     pub etcd_ca: Option<PathBuf>,
-    /// The certificate to show to etcd, PEM; with --etcd-key
+    /// PEM file with the client certificate for etcd. Requires --etcd-key
     #[arg(long, env = "EVENKEEL_ETCD_CERT", value_name = "FILE")]
     pub etcd_cert: Option<PathBuf>,
-    /// The key of --etcd-cert, PEM
+    /// PEM file with the private key of --etcd-cert
     #[arg(long, env = "EVENKEEL_ETCD_KEY", value_name = "FILE")]
     pub etcd_key: Option<PathBuf>,
-    /// The user of etcd to log in as; with --etcd-password-file
+    /// The user name for etcd authentication. Requires --etcd-password-file
     #[arg(long, env = "EVENKEEL_ETCD_USER", value_name = "NAME")]
     pub etcd_user: Option<String>,
-    /// The file that holds that user's password
+    /// File with the password of --etcd-user
     #[arg(long, env = "EVENKEEL_ETCD_PASSWORD_FILE", value_name = "FILE")]
     pub etcd_password_file: Option<PathBuf>,
 }
 
-/// Why the store stays where it is.
+/// An error of `migrate`.
 #[derive(Debug, thiserror::Error)]
 pub enum MoveError {
     #[error(transparent)]
     Settings(#[from] SettingsError),
-    #[error("--store: {0:?} is not in etcd")]
+    #[error("--store: {0:?} is not an etcd:// or etcds:// URL")]
     NotEtcd(String),
-    #[error("--data-dir: {path} has a store", path = .0.display())]
+    #[error("--data-dir: {path} already has a store", path = .0.display())]
     Exists(PathBuf),
     #[error(transparent)]
     Lock(#[from] LockError),
@@ -64,11 +64,11 @@ pub enum MoveError {
     Authority(#[from] CommonError),
     #[error(transparent)]
     Migrate(#[from] MigrateError),
-    #[error("the store could not be closed: {0}")]
+    #[error("failed to close the store: {0}")]
     Close(#[from] evenkeel_store::engine::EngineError),
 }
 
-/// Moves the store, and says what arrived.
+/// Copies the store, and returns a summary for standard output.
 pub async fn run(command: &MigrateCommand) -> Result<String, MoveError> {
     let (MigrateCommand::ToEtcd(flags) | MigrateCommand::FromEtcd(flags)) = command;
     let dir = &flags.data.data_dir;
@@ -103,7 +103,7 @@ pub async fn run(command: &MigrateCommand) -> Result<String, MoveError> {
     etcd.close().await?;
     let Content { objects, checksum } = content;
     Ok(format!(
-        "{place} holds {objects} objects, sha256 {checksum}, the same as where they come from, which is left as it is"
+        "{place} holds {objects} objects, sha256 {checksum}, identical to the source, which is unchanged"
     ))
 }
 

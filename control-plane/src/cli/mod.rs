@@ -1,11 +1,6 @@
-//! The command line: what may be said there, in the environment and in the configuration file.
+//! The command line and its subcommands. The flags of `serve` are in [`crate::config`].
 //!
-//! - [`crate::config::flags`]: the flags of `serve`, which a file may hold too
-//! - [`crate::config::settings`]: what they come to, checked
-//! - [`crate::config::storage`]: where objects are kept
-//! - [`crate::config::value`]: durations and sizes as people write them
-//! - [`remote`]: talking to a control plane that serves, as its administrator
-//! - [`token`], [`backup`], [`migrate`]: the other commands
+//! [`token`], [`backup`] and [`migrate`] implement the other commands. [`remote`] is their client for a running control plane.
 
 pub mod backup;
 pub mod migrate;
@@ -18,13 +13,13 @@ use clap::{Args, Parser, Subcommand};
 
 use crate::config::{flags::ServeFlags, settings::SettingsError};
 
-const ABOUT: &str = "The control plane of a fleet of Kubernetes clusters: an API server that kubectl speaks to, and the \
-controllers that watch over the member clusters and bring workloads to them.";
+const ABOUT: &str = "The control plane for a fleet of Kubernetes clusters: an API server for kubectl, and the \
+controllers that monitor member clusters and propagate workloads to them.";
 
 const AFTER_HELP: &str = "\
-Every flag can be set in the environment as well (EVENKEEL_DATA_DIR for --data-dir), and in the file that --config
-names, as YAML under the flag's name without dashes in front (data-dir: /var/lib/evenkeel). The command line comes
-first, then the environment, then the file. Durations are written 10s, 1m30s, 2h.
+Each flag has an environment variable, such as EVENKEEL_DATA_DIR for --data-dir. It can also be set in the YAML \
+file given by --config, under its name without the leading dashes (data-dir: /var/lib/evenkeel). A flag overrides \
+its variable, and a variable overrides the file. Durations are written like 10s, 1m30s or 2h.
 
 Examples:
   evenkeel-control-plane --data-dir /var/lib/evenkeel --advertise fleet.example.com
@@ -51,23 +46,23 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Serve (this is also what happens without a command)
+    /// Run the control plane (the default command)
     #[command(after_help = AFTER_HELP)]
     Serve(Box<ServeFlags>),
-    /// Make, list and delete the tokens that clusters join with
+    /// Create, list and delete the bootstrap tokens that clusters join with. The control plane must be running
     Token(token::TokenCommand),
-    /// Copy the store into a file, while it serves or not
+    /// Back up the embedded store to a file, whether or not the control plane is running
     Backup(backup::BackupFlags),
-    /// Fill an empty data directory from a backup
+    /// Restore a backup into an empty data directory
     Restore(backup::RestoreFlags),
-    /// Move the store from the data directory into etcd, or back
+    /// Copy the store from the data directory into etcd, or back. Stop all control planes first
     #[command(subcommand)]
     Migrate(migrate::MigrateCommand),
     /// Print the version
     Version,
 }
 
-/// Where a running control plane's data is: its administrator's kubeconfig lies there.
+/// The data directory of a control plane, which holds its store and `admin.kubeconfig`.
 #[derive(Clone, Debug, Args)]
 pub struct DataDir {
     /// The control plane's data directory

@@ -1,4 +1,4 @@
-//! Talking to a control plane that serves, as its administrator: with the kubeconfig in its data directory.
+//! A client for a running control plane, authenticated by the `admin.kubeconfig` in its data directory.
 
 use std::{
     path::{Path, PathBuf},
@@ -20,27 +20,27 @@ use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-/// For a connection to be made.
+/// The timeout for the TCP connection and the TLS handshake.
 const CONNECT: Duration = Duration::from_secs(10);
-/// The largest answer that is read.
+/// The maximum size of a response body, in bytes.
 const MAX_ANSWER: usize = 64 << 20;
 
-/// Why a command could not be carried out by the control plane that serves.
+/// An error of a request to the running control plane.
 #[derive(Debug, thiserror::Error)]
 pub enum RemoteError {
-    #[error("cannot read {path}: {error}; is this the data directory of a control plane that was started?", path = path.display())]
+    #[error("failed to read {path}: {error}; is this the data directory of a control plane that was started?", path = path.display())]
     Kubeconfig {
         path: PathBuf,
         error: std::io::Error,
     },
-    #[error("{path} is not an administrator's kubeconfig: {reason}", path = path.display())]
+    #[error("{path} is not a valid admin kubeconfig: {reason}", path = path.display())]
     Malformed { path: PathBuf, reason: String },
     #[error("cannot reach the control plane at {server}: {error}; is it running?")]
     Unreachable {
         server: String,
         error: std::io::Error,
     },
-    #[error("the control plane at {server} broke off: {error}")]
+    #[error("request to the control plane at {server} failed: {error}")]
     Broken { server: String, error: String },
     #[error("{0}")]
     Refused(String),
@@ -76,7 +76,7 @@ struct UserEntry {
     client_key_data: String,
 }
 
-/// The administrator's way to a control plane on this machine.
+/// An administrator's client for the control plane on this machine.
 pub struct Remote {
     server: String,
     host: String,
@@ -132,12 +132,12 @@ impl Remote {
         })
     }
 
-    /// The URL that is dialled.
+    /// Returns the URL of the server.
     pub fn server(&self) -> &str {
         &self.server
     }
 
-    /// One request; an answer that is no success is an error with the text of its Status.
+    /// Sends one request. An unsuccessful response becomes an error with the message of its Status.
     pub async fn call(
         &self,
         method: Method,
@@ -153,7 +153,7 @@ impl Remote {
             .await
             .map_err(|_| {
                 broken(format!(
-                    "no answer within {}",
+                    "no response within {}",
                     humantime::format_duration(within)
                 ))
             })?;

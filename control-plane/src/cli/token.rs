@@ -1,4 +1,4 @@
-//! `token`: what clusters join with.
+//! The `token` command, which manages the bootstrap tokens that clusters join with.
 
 use std::{fmt::Write as _, time::Duration};
 
@@ -20,11 +20,11 @@ use crate::{
     },
 };
 
-/// For the control plane to answer.
+/// The timeout of one request to the control plane.
 const WITHIN: Duration = Duration::from_secs(30);
 const CLUSTER_INFO: &str = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
 
-/// Tokens that clusters join with. The control plane has to be running
+/// Manage the bootstrap tokens that clusters join with. The control plane must be running
 #[derive(Debug, Args)]
 pub struct TokenCommand {
     #[command(subcommand)]
@@ -33,11 +33,11 @@ pub struct TokenCommand {
 
 #[derive(Debug, Subcommand)]
 pub enum TokenAction {
-    /// Make a token, and print the command line of the agent that joins with it, or its manifest
+    /// Create a bootstrap token, and print the agent's command line or manifest for joining with it
     Create(CreateFlags),
-    /// List the tokens, without their secrets
+    /// List the bootstrap tokens, without their secrets
     List(DataDir),
-    /// Delete a token; clusters that joined with it stay
+    /// Delete a bootstrap token. Clusters that have joined with it are not affected
     Delete(DeleteFlags),
 }
 
@@ -45,19 +45,19 @@ pub enum TokenAction {
 pub struct CreateFlags {
     #[command(flatten)]
     pub data: DataDir,
-    /// The one cluster that may join with it. Without it: any one whose name is not taken
+    /// Restrict the token to the cluster with this name. By default, any name that is not taken may join
     #[arg(long, env = "EVENKEEL_TOKEN_CLUSTER_NAME", value_name = "NAME")]
     pub cluster_name: Option<String>,
-    /// Print the objects to apply in the member, instead of a command line
+    /// Print a manifest to apply in the member cluster instead of a command line. Requires --cluster-name
     #[arg(long, env = "EVENKEEL_TOKEN_MANIFEST", requires = "cluster_name")]
     pub manifest: bool,
-    /// The agent's image in the manifest [default: evenkeel-agent and this version, which has to be on the nodes]
+    /// The agent image in the manifest [default: evenkeel-agent at this version, which must already be on the nodes]
     #[arg(long, env = "EVENKEEL_AGENT_IMAGE", value_name = "IMAGE")]
     pub image: Option<Image>,
-    /// How long it can be used [default: 24h]
+    /// How long the token is valid [default: 24h]
     #[arg(long, env = "EVENKEEL_TOKEN_TTL", value_name = "DURATION")]
     pub ttl: Option<Span>,
-    /// What it is for
+    /// A description of the token, shown by `token list`
     #[arg(
         long,
         env = "EVENKEEL_TOKEN_DESCRIPTION",
@@ -65,7 +65,7 @@ pub struct CreateFlags {
         default_value = ""
     )]
     pub description: String,
-    /// The URL that the agent is to dial. Without it: the first --advertise of the control plane, or its address
+    /// The control plane URL that the agent connects to [default: the server's first --advertise name, or its local address]
     #[arg(long, env = "EVENKEEL_TOKEN_SERVER", value_name = "URL")]
     pub server: Option<String>,
 }
@@ -74,25 +74,25 @@ pub struct CreateFlags {
 pub struct DeleteFlags {
     #[command(flatten)]
     pub data: DataDir,
-    /// The token's id: the part before the dot
+    /// The token ID, which is the part of the token before the dot
     #[arg(value_name = "ID")]
     pub id: String,
 }
 
-/// Why there is no token.
+/// An error of `token`.
 #[derive(Debug, thiserror::Error)]
 pub enum CommandError {
     #[error(transparent)]
     Remote(#[from] RemoteError),
     #[error(transparent)]
     Token(#[from] TokenError),
-    #[error("the control plane's cluster-info cannot be read: {0}")]
+    #[error("failed to read the ConfigMap kube-public/cluster-info: {0}")]
     ClusterInfo(String),
-    #[error("{0:?} is no token's id: six lower-case letters and digits")]
+    #[error("{0:?} is not a token ID: expected six lower-case letters or digits")]
     Id(String),
 }
 
-/// Carries a command out; what it returns is for standard output.
+/// Runs a `token` subcommand, and returns the text for standard output.
 pub async fn run(command: &TokenCommand) -> Result<String, CommandError> {
     match &command.command {
         TokenAction::Create(flags) => create(flags).await,
@@ -167,5 +167,5 @@ async fn delete(flags: &DeleteFlags) -> Result<String, CommandError> {
     let remote = Remote::open(&flags.data.data_dir)?;
     let path = token::secret_path(&flags.id);
     remote.call(Method::DELETE, &path, None, WITHIN).await?;
-    Ok(format!("token {} is deleted", flags.id))
+    Ok(format!("token {} deleted", flags.id))
 }

@@ -4,22 +4,22 @@ use std::path::PathBuf;
 
 use evenkeel_api::audit::Level;
 
-/// Where the log goes.
+/// The destination of the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
     /// Standard output.
     Stdout,
-    /// A file; those it was rotated to stand beside it.
+    /// A file. Rotated files are kept in the same directory.
     File(PathBuf),
 }
 
-/// The audit log that the operator wants.
+/// The validated `--audit-*` flags.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
     pub target: Target,
     pub level: Level,
     /// The size in bytes beyond which a file is rotated.
     pub max_size: u64,
-    /// Rotated files that are kept.
+    /// The number of rotated files to keep.
     pub max_backups: usize,
 }

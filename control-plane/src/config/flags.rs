@@ -1,4 +1,4 @@
-//! The flags of `serve`. A configuration file holds the same ones, under the same names.
+//! The flags of `serve`. The configuration file has the same settings under the same names.
 
 use std::{net::SocketAddr, path::PathBuf};
 
@@ -7,46 +7,46 @@ use serde::Deserialize;
 
 use super::value::{Image, Size, Span};
 
-/// How log lines are written.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LogFormat {
-    /// For people
+    /// Human-readable text
     #[default]
     Text,
     /// One JSON object per line
     Json,
 }
 
-/// How much of a request is in the audit log.
+/// The detail that the audit log records for a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Deserialize)]
 #[value(rename_all = "PascalCase")]
 pub enum AuditLevel {
-    /// Nothing
+    /// No requests are logged
     None,
-    /// Who, what, when, and how it ended
+    /// The user, verb, resource, time and response code
     #[default]
     Metadata,
-    /// The body of the request as well
+    /// Metadata and the request body
     Request,
-    /// The answer as well, of writes
+    /// Metadata, the request body, and the response body of writes
     RequestResponse,
 }
 
-/// All flags. What is not given is `None`, so that the file can fill it in.
+/// The flags of `serve`. A flag that is not given is `None`, so that the configuration file can supply it.
 #[derive(Clone, Debug, Default, Args, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
 pub struct ServeFlags {
-    /// A YAML file that holds any of these flags
+    /// YAML configuration file, with flag names as keys. Flags and environment variables override it
     #[arg(long, env = "EVENKEEL_CONFIG", value_name = "FILE")]
     #[serde(skip)]
     pub config: Option<PathBuf>,
 
-    /// Where everything is kept: the store, the certificate authority, admin.kubeconfig. Made if it is not there
+    /// Directory for the embedded store, the CA and admin.kubeconfig. Required; it is created if it does not exist
     #[arg(long, env = "EVENKEEL_DATA_DIR", value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
 
-    /// The address to serve on [default: 0.0.0.0:6443]
+    /// The address and port that the API server listens on [default: 0.0.0.0:6443]
     #[arg(
         long,
         env = "EVENKEEL_BIND",
@@ -55,8 +55,8 @@ pub struct ServeFlags {
     )]
     pub bind: Option<SocketAddr>,
 
-    /// A DNS name or IP address that clients and agents reach this server by; may be given several times. The serving
-    /// certificate covers them, and the first one is what joining agents are told to dial
+    /// A DNS name or IP address under which clients and agents reach this server. May be repeated. Each is added to the
+    /// serving certificate, and joining agents connect to the first
     #[arg(
         long,
         env = "EVENKEEL_ADVERTISE",
@@ -66,7 +66,7 @@ pub struct ServeFlags {
     )]
     pub advertise: Vec<String>,
 
-    /// The certificate authority to use instead of one of our own, PEM; with --ca-key
+    /// PEM file with your own CA certificate, used instead of a generated CA. Requires --ca-key
     #[arg(
         long,
         env = "EVENKEEL_CA_CERT",
@@ -75,7 +75,7 @@ pub struct ServeFlags {
     )]
     pub ca_cert: Option<PathBuf>,
 
-    /// The authority's key, PEM
+    /// PEM file with the private key of --ca-cert
     #[arg(
         long,
         env = "EVENKEEL_CA_KEY",
@@ -84,7 +84,7 @@ pub struct ServeFlags {
     )]
     pub ca_key: Option<PathBuf>,
 
-    /// The certificate to serve, signed by --ca-cert, PEM; read again when it changes. Without it one is issued
+    /// PEM file with a serving certificate signed by --ca-cert, reloaded when it changes [default: issued from the CA]
     #[arg(
         long,
         env = "EVENKEEL_TLS_CERT",
@@ -93,7 +93,7 @@ pub struct ServeFlags {
     )]
     pub tls_cert: Option<PathBuf>,
 
-    /// The key of --tls-cert, PEM
+    /// PEM file with the private key of --tls-cert
     #[arg(
         long,
         env = "EVENKEEL_TLS_KEY",
@@ -102,8 +102,8 @@ pub struct ServeFlags {
     )]
     pub tls_key: Option<PathBuf>,
 
-    /// Where objects are kept: `embedded`, in the data directory; or in etcd, which several control planes may share:
-    /// etcd://HOST:PORT,HOST:PORT/PREFIX, or etcds://… over TLS [default: embedded]
+    /// The storage backend: `embedded` for a file in the data directory, or etcd://HOST:PORT,HOST:PORT/PREFIX (etcds://… for
+    /// TLS). Several control planes can share one etcd prefix [default: embedded]
     #[arg(
         long,
         env = "EVENKEEL_STORE",
@@ -112,7 +112,7 @@ pub struct ServeFlags {
     )]
     pub store: Option<String>,
 
-    /// Certificates in PEM that etcd's are checked against [default: the system's]
+    /// PEM file with the CA certificates that verify etcd's serving certificate [default: the system's trust store]
     #[arg(
         long,
         env = "EVENKEEL_ETCD_CA",
@@ -121,7 +121,7 @@ pub struct ServeFlags {
     )]
     pub etcd_ca: Option<PathBuf>,
 
-    /// The certificate to show to etcd, PEM; with --etcd-key
+    /// PEM file with the client certificate for etcd. Requires --etcd-key
     #[arg(
         long,
         env = "EVENKEEL_ETCD_CERT",
@@ -130,7 +130,7 @@ pub struct ServeFlags {
     )]
     pub etcd_cert: Option<PathBuf>,
 
-    /// The key of --etcd-cert, PEM
+    /// PEM file with the private key of --etcd-cert
     #[arg(
         long,
         env = "EVENKEEL_ETCD_KEY",
@@ -139,7 +139,7 @@ pub struct ServeFlags {
     )]
     pub etcd_key: Option<PathBuf>,
 
-    /// The user of etcd to log in as; with --etcd-password-file
+    /// The user name for etcd authentication. Requires --etcd-password-file
     #[arg(
         long,
         env = "EVENKEEL_ETCD_USER",
@@ -148,7 +148,7 @@ pub struct ServeFlags {
     )]
     pub etcd_user: Option<String>,
 
-    /// The file that holds that user's password
+    /// File with the password of --etcd-user
     #[arg(
         long,
         env = "EVENKEEL_ETCD_PASSWORD_FILE",
@@ -157,71 +157,71 @@ pub struct ServeFlags {
     )]
     pub etcd_password_file: Option<PathBuf>,
 
-    /// How often every cluster's signs of life are looked at [default: 5s]
+    /// How often the age of each cluster's last heartbeat is checked [default: 5s]
     #[arg(
         long,
         env = "EVENKEEL_CLUSTER_MONITOR_PERIOD",
         value_name = "DURATION",
-        help_heading = "Liveness"
+        help_heading = "Cluster health"
     )]
     pub cluster_monitor_period: Option<Span>,
 
-    /// How long a cluster may be silent before its Ready condition turns Unknown [default: 40s]
+    /// How long a cluster may go without a heartbeat before its Ready condition becomes Unknown [default: 40s]
     #[arg(
         long,
         env = "EVENKEEL_CLUSTER_MONITOR_GRACE_PERIOD",
         value_name = "DURATION",
-        help_heading = "Liveness"
+        help_heading = "Cluster health"
     )]
     pub cluster_monitor_grace_period: Option<Span>,
 
-    /// The same for a cluster that never posted a status [default: 1m]
+    /// How long a new cluster may take to post its first status before its Ready condition becomes Unknown [default: 1m]
     #[arg(
         long,
         env = "EVENKEEL_CLUSTER_STARTUP_GRACE_PERIOD",
         value_name = "DURATION",
-        help_heading = "Liveness"
+        help_heading = "Cluster health"
     )]
     pub cluster_startup_grace_period: Option<Span>,
 
-    /// How often a cluster in push mode is asked how it is [default: 10s]
+    /// How often the health of a push-mode cluster is probed [default: 10s]
     #[arg(
         long,
         env = "EVENKEEL_CLUSTER_STATUS_UPDATE_FREQUENCY",
         value_name = "DURATION",
-        help_heading = "Clusters in push mode"
+        help_heading = "Push-mode clusters"
     )]
     pub cluster_status_update_frequency: Option<Span>,
 
-    /// For its answer [default: 5s]
+    /// Timeout of one health probe of a push-mode cluster. Must be less than --cluster-status-update-frequency [default: 5s]
     #[arg(
         long,
         env = "EVENKEEL_PROBE_TIMEOUT",
         value_name = "DURATION",
-        help_heading = "Clusters in push mode"
+        help_heading = "Push-mode clusters"
     )]
     pub probe_timeout: Option<Span>,
 
-    /// How long it must answer well before Ready turns True again [default: 30s]
+    /// How long the probes of a push-mode cluster must succeed before its Ready condition becomes True again [default: 30s]
     #[arg(
         long,
         env = "EVENKEEL_CLUSTER_SUCCESS_THRESHOLD",
         value_name = "DURATION",
-        help_heading = "Clusters in push mode"
+        help_heading = "Push-mode clusters"
     )]
     pub cluster_success_threshold: Option<Span>,
 
-    /// How long it must fail before Ready turns False [default: 30s]
+    /// How long the probes of a push-mode cluster must fail before its Ready condition becomes False [default: 30s]
     #[arg(
         long,
         env = "EVENKEEL_CLUSTER_FAILURE_THRESHOLD",
         value_name = "DURATION",
-        help_heading = "Clusters in push mode"
+        help_heading = "Push-mode clusters"
     )]
     pub cluster_failure_threshold: Option<Span>,
 
-    /// Whether workloads are moved away from clusters that are not Ready or have a NoExecute taint, and from where they
-    /// fail themselves [default: false]
+    /// Evict workloads from clusters that are not Ready or have a NoExecute taint, and enable application failover for
+    /// workloads that are unhealthy in a cluster [default: false]
     #[arg(
         long,
         env = "EVENKEEL_FAILOVER",
@@ -232,7 +232,7 @@ pub struct ServeFlags {
     )]
     pub failover: Option<bool>,
 
-    /// For how long a workload tolerates a cluster that is not Ready where its policy does not say [default: 5m]
+    /// How long a workload tolerates a cluster that is not Ready, if its policy sets no time. Requires --failover [default: 5m]
     #[arg(
         long,
         env = "EVENKEEL_FAILOVER_TOLERATION",
@@ -241,7 +241,8 @@ pub struct ServeFlags {
     )]
     pub failover_toleration: Option<Span>,
 
-    /// How long an old copy is kept at most once others are healthy in its place [default: 10m]
+    /// How long a graceful eviction waits for all replacements to become healthy. After that, one healthy replacement is enough
+    /// to remove the workload from the old cluster. Requires --failover [default: 10m]
     #[arg(
         long,
         env = "EVENKEEL_GRACEFUL_EVICTION_TIMEOUT",
@@ -250,7 +251,7 @@ pub struct ServeFlags {
     )]
     pub graceful_eviction_timeout: Option<Span>,
 
-    /// Between two workloads that begin to move [default: 2s]
+    /// The minimum time between the evictions of two workloads. Requires --failover [default: 2s]
     #[arg(
         long,
         env = "EVENKEEL_FAILOVER_INTERVAL",
@@ -259,7 +260,7 @@ pub struct ServeFlags {
     )]
     pub failover_interval: Option<Span>,
 
-    /// Whether replicas move when those that run violate the topology spread constraints of their policy [default: true]
+    /// Move replicas between clusters when running pods violate their policy's topology spread constraints [default: true]
     #[arg(
         long,
         env = "EVENKEEL_REBALANCE",
@@ -270,7 +271,7 @@ pub struct ServeFlags {
     )]
     pub rebalance: Option<bool>,
 
-    /// For how long they have to be violated before that [default: 5m]
+    /// How long topology spread constraints must be violated before replicas are moved [default: 5m]
     #[arg(
         long,
         env = "EVENKEEL_REBALANCE_AFTER",
@@ -279,8 +280,8 @@ pub struct ServeFlags {
     )]
     pub rebalance_after: Option<Span>,
 
-    /// A YAML file with the topology spread constraints of workloads that have none: defaultingType and
-    /// defaultConstraints, as in the scheduler's PodTopologySpreadArgs
+    /// YAML file with the default topology spread constraints, for workloads that have none. It holds defaultingType and
+    /// defaultConstraints, as in kube-scheduler's PodTopologySpreadArgs
     #[arg(
         long,
         env = "EVENKEEL_TOPOLOGY_SPREAD_DEFAULTS",
@@ -299,7 +300,7 @@ pub struct ServeFlags {
     )]
     pub skipped_propagating_namespaces: Option<String>,
 
-    /// How often the cloud of a hosted cluster is read; an edit here is seen to at once [default: 5m]
+    /// How often each hosted cluster is refreshed from its cloud. Edits of a HostedCluster are reconciled at once [default: 5m]
     #[arg(
         long,
         env = "EVENKEEL_HOSTED_REFRESH_INTERVAL",
@@ -308,7 +309,7 @@ pub struct ServeFlags {
     )]
     pub hosted_refresh_interval: Option<Span>,
 
-    /// Certificates in PEM that count beside the system's on the way to the clouds, for a proxy that has its own
+    /// PEM file with CA certificates to trust for cloud APIs in addition to the system's, such as those of a TLS proxy
     #[arg(
         long,
         env = "EVENKEEL_HOSTED_CA",
@@ -317,8 +318,8 @@ pub struct ServeFlags {
     )]
     pub hosted_ca: Option<PathBuf>,
 
-    /// The agent's image where spec.installAgent brings it into a hosted cluster [default: evenkeel-agent and this version,
-    /// which has to be on the nodes]
+    /// The agent image that spec.installAgent deploys into a hosted cluster [default: evenkeel-agent at this version, which
+    /// must already be on the nodes]
     #[arg(
         long,
         env = "EVENKEEL_AGENT_IMAGE",
@@ -327,7 +328,7 @@ pub struct ServeFlags {
     )]
     pub agent_image: Option<Image>,
 
-    /// Open connections; further ones are closed at once [default: 50000]
+    /// Maximum number of open client connections. Further ones are closed at once [default: 50000]
     #[arg(
         long,
         env = "EVENKEEL_MAX_CONNECTIONS",
@@ -336,7 +337,8 @@ pub struct ServeFlags {
     )]
     pub max_connections: Option<usize>,
 
-    /// Requests handled at a time of agents' heartbeats, of agents' other requests, and of everybody else's, watches aside; further ones wait up to 10s [default: 1000]
+    /// Maximum number of concurrent requests, excluding watches, in each priority level: heartbeats, other agent requests, and
+    /// all the rest. Further ones wait up to 10s (other agent requests: 2s), then get 429 [default: 1000]
     #[arg(
         long,
         env = "EVENKEEL_MAX_REQUESTS_IN_FLIGHT",
@@ -345,8 +347,8 @@ pub struct ServeFlags {
     )]
     pub max_requests_in_flight: Option<usize>,
 
-    /// Requests at a time of one user, service account or agent, heartbeats apart; further ones are answered 429. 0: any
-    /// number. Members of system:masters are exempt, from the next one too [default: 250]
+    /// Maximum number of concurrent requests of one user, service account or agent. Further ones get 429. Heartbeats are
+    /// counted separately, and system:masters is exempt. 0 disables the limit [default: 250]
     #[arg(
         long,
         env = "EVENKEEL_MAX_REQUESTS_IN_FLIGHT_PER_IDENTITY",
@@ -355,7 +357,8 @@ pub struct ServeFlags {
     )]
     pub max_requests_in_flight_per_identity: Option<usize>,
 
-    /// Requests a second of one of them, who may send those of 4 seconds at once. 0: any number [default: 500]
+    /// Maximum requests per second of one user, service account or agent, with a burst of 4 seconds' worth. Further ones get
+    /// 429. system:masters is exempt. 0 disables the limit [default: 500]
     #[arg(
         long,
         env = "EVENKEEL_MAX_REQUEST_RATE_PER_IDENTITY",
@@ -364,7 +367,7 @@ pub struct ServeFlags {
     )]
     pub max_request_rate_per_identity: Option<usize>,
 
-    /// Open watches; further ones are answered 429 [default: 200000]
+    /// Maximum number of open watches. Further ones get 429 [default: 200000]
     #[arg(
         long,
         env = "EVENKEEL_MAX_WATCHES",
@@ -373,7 +376,7 @@ pub struct ServeFlags {
     )]
     pub max_watches: Option<usize>,
 
-    /// The body of a request; more is answered 413 [default: 3Mi]
+    /// Maximum size of a request body. A larger one gets 413 [default: 3Mi]
     #[arg(
         long,
         env = "EVENKEEL_MAX_REQUEST_BODY",
@@ -382,7 +385,7 @@ pub struct ServeFlags {
     )]
     pub max_request_body: Option<Size>,
 
-    /// How long a request may take, watches aside [default: 1m]
+    /// Timeout of an API request other than a watch [default: 1m]
     #[arg(
         long,
         env = "EVENKEEL_REQUEST_TIMEOUT",
@@ -391,7 +394,7 @@ pub struct ServeFlags {
     )]
     pub request_timeout: Option<Span>,
 
-    /// How long requests may go on after the order to stop [default: 20s]
+    /// How long requests in flight may take to finish after SIGTERM or SIGINT [default: 20s]
     #[arg(
         long,
         env = "EVENKEEL_SHUTDOWN_TIMEOUT",
@@ -400,7 +403,7 @@ pub struct ServeFlags {
     )]
     pub shutdown_timeout: Option<Span>,
 
-    /// How log lines are written [default: text]
+    /// The format of the log on standard error [default: text]
     #[arg(
         long,
         env = "EVENKEEL_LOG_FORMAT",
@@ -410,7 +413,7 @@ pub struct ServeFlags {
     )]
     pub log_format: Option<LogFormat>,
 
-    /// What is logged: error, warn, info, debug, trace, or by module (info,evenkeel_control_plane=debug)
+    /// The log level: error, warn, info, debug or trace. It can be set per module, as in info,evenkeel_control_plane=debug
     /// [default: info]
     #[arg(
         long,
@@ -420,8 +423,7 @@ pub struct ServeFlags {
     )]
     pub log_level: Option<String>,
 
-    /// The file to which every request is written, one line of JSON each; - is standard output. Without it there is no
-    /// audit log
+    /// Write an audit log to this file, one JSON line per request, or to standard output for `-` [default: no audit log]
     #[arg(
         long,
         env = "EVENKEEL_AUDIT_LOG",
@@ -430,7 +432,7 @@ pub struct ServeFlags {
     )]
     pub audit_log: Option<PathBuf>,
 
-    /// How much of a request is written; of Secrets, ConfigMaps, Works and tokens it is never more than Metadata
+    /// The detail that the audit log records. Secrets, ConfigMaps, Works and tokens are logged at Metadata at most
     /// [default: Metadata]
     #[arg(
         long,
@@ -441,7 +443,7 @@ pub struct ServeFlags {
     )]
     pub audit_level: Option<AuditLevel>,
 
-    /// The size beyond which the file is put aside as FILE.1 and begun anew [default: 100Mi]
+    /// The size at which the audit log is rotated to FILE.1 [default: 100Mi]
     #[arg(
         long,
         env = "EVENKEEL_AUDIT_MAX_SIZE",
@@ -450,7 +452,7 @@ pub struct ServeFlags {
     )]
     pub audit_max_size: Option<Size>,
 
-    /// How many files that were put aside are kept [default: 10]
+    /// The number of rotated audit log files to keep [default: 10]
     #[arg(
         long,
         env = "EVENKEEL_AUDIT_MAX_BACKUPS",
@@ -471,7 +473,7 @@ macro_rules! first_of {
 }
 
 impl ServeFlags {
-    /// These flags, and those of the file where they are silent.
+    /// Returns these flags, with the values from `file` for those that are not set.
     #[must_use]
     pub fn or(self, file: Self) -> Self {
         let mut this = self;

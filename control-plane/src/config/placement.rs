@@ -1,4 +1,4 @@
-//! What the flags of placement come to.
+//! Validates the placement flags.
 
 use std::{path::Path, time::Duration};
 
@@ -10,11 +10,11 @@ use super::{
     settings::{MAX_FAILOVER, MAX_FILE, MIN_FAILOVER, SettingsError, refused},
 };
 
-/// For how long constraints are violated before replicas move.
+/// The default of `--rebalance-after`.
 const REBALANCE_AFTER: Duration = Duration::from_mins(5);
 const DEFAULTS_FLAG: &str = "topology-spread-defaults";
 
-/// The constraints of workloads that have none.
+/// Returns the default topology spread constraints, for workloads that have none.
 pub fn defaults(flags: &ServeFlags) -> Result<Defaults, SettingsError> {
     let Some(path) = &flags.topology_spread_defaults else {
         return Ok(Defaults::fleet());
@@ -52,18 +52,20 @@ pub fn skipped_namespaces(flags: &ServeFlags) -> Result<SkippedNamespaces, Setti
 fn read(path: &Path) -> std::io::Result<String> {
     let size = std::fs::metadata(path)?.len();
     if size > MAX_FILE {
-        return Err(std::io::Error::other(format!("{size} bytes is too large")));
+        return Err(std::io::Error::other(format!(
+            "file too large: {size} bytes"
+        )));
     }
     std::fs::read_to_string(path)
 }
 
-/// Seconds of violated constraints after which replicas move; `None`: they never do.
+/// Returns how many seconds constraints must be violated before replicas move, or `None` if rebalancing is off.
 pub fn rebalance(flags: &ServeFlags) -> Result<Option<i64>, SettingsError> {
     const FLAG: &str = "rebalance-after";
     let enabled = flags.rebalance.unwrap_or(true);
     let after = flags.rebalance_after;
     if !enabled && after.is_some() {
-        return refused(FLAG, "makes no sense with --rebalance=false");
+        return refused(FLAG, "cannot be used with --rebalance=false");
     }
     let after = after.map_or(REBALANCE_AFTER, |span| span.0);
     if !(MIN_FAILOVER..=MAX_FAILOVER).contains(&after) {

@@ -1,4 +1,4 @@
-//! What the flags come to: with defaults, and checked. Everything that is wrong is named by its flag.
+//! Applies defaults to the flags and validates them. Every error names its flag.
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -25,27 +25,27 @@ use crate::{
     pki::{AuthorityFiles, ServingFiles},
 };
 
-/// Where an audit log is rotated, in bytes.
+/// The default of `--audit-max-size`, in bytes.
 const AUDIT_SIZE: usize = 100 << 20;
-/// Rotated audit logs that are kept.
+/// The default of `--audit-max-backups`.
 const AUDIT_BACKUPS: usize = 10;
 
-/// How often the cloud of a hosted cluster is read, and what may be asked for instead.
+/// The default of `--hosted-refresh-interval`, followed by its bounds.
 const HOSTED_INTERVAL: Duration = Duration::from_mins(5);
 const SHORTEST_HOSTED: Duration = Duration::from_secs(1);
 const LONGEST_HOSTED: Duration = Duration::from_hours(24);
 
-/// What may be asked for in the place of failover's times.
+/// The bounds of `--failover-toleration`, `--graceful-eviction-timeout` and `--rebalance-after`.
 pub(super) const MIN_FAILOVER: Duration = Duration::from_secs(1);
 pub(super) const MAX_FAILOVER: Duration = Duration::from_hours(24 * 30);
 
-/// The largest configuration file that is read.
+/// The maximum size of a configuration file, in bytes.
 pub(super) const MAX_FILE: u64 = 1 << 20;
 
-/// Why the program does not start.
+/// An invalid flag or configuration file.
 #[derive(Debug, thiserror::Error)]
 pub enum SettingsError {
-    #[error("--config: cannot read {path}: {error}", path = path.display())]
+    #[error("--config: failed to read {path}: {error}", path = path.display())]
     Unreadable {
         path: PathBuf,
         error: std::io::Error,
@@ -66,7 +66,7 @@ pub(super) fn refused<T>(
     })
 }
 
-/// How the control plane runs.
+/// The validated configuration of the control plane.
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub data_dir: PathBuf,
@@ -81,23 +81,23 @@ pub struct Settings {
     pub spread_defaults: Defaults,
     /// The namespaces whose objects are not propagated.
     pub skipped_namespaces: evenkeel_propagation::skipped::SkippedNamespaces,
-    /// Between two readings of a hosted cluster's cloud.
+    /// The interval at which a hosted cluster is refreshed from its cloud.
     pub hosted_interval: Duration,
-    /// Certificates that count beside the system's on the way to the clouds.
+    /// A PEM file with CA certificates to trust for cloud APIs, in addition to the system's.
     pub hosted_ca: Option<PathBuf>,
-    /// What agents run that are brought into hosted clusters.
+    /// The agent image that is installed into hosted clusters.
     pub agent_image: String,
-    /// What the clients of clouds go by: end points, ambient identities, a proxy.
+    /// The environment of the cloud clients: endpoints, ambient credentials and the proxy.
     pub surroundings: Surroundings,
     pub limits: Limits,
     pub log_format: LogFormat,
     pub log_level: String,
-    /// `None`: there is no audit log.
+    /// The audit log's settings, or `None` if it is off.
     pub audit: Option<audit::Options>,
 }
 
 impl Settings {
-    /// Reads the file, if one is named, and checks the whole.
+    /// Merges the configuration file, if any, into the flags and validates the result.
     pub fn resolve(flags: ServeFlags) -> Result<Self, SettingsError> {
         let flags = match &flags.config {
             None => flags,
@@ -109,14 +109,14 @@ impl Settings {
         let Some(data_dir) = flags.data_dir.clone() else {
             return refused(
                 "data-dir",
-                "is required: where the store, the certificate authority and admin.kubeconfig are kept",
+                "is required: the directory for the store, the CA and admin.kubeconfig",
             );
         };
         let bind = flags
             .bind
             .unwrap_or_else(|| SocketAddr::from((Ipv4Addr::UNSPECIFIED, 6443)));
         if let Some(name) = flags.advertise.iter().find(|name| name.trim().is_empty()) {
-            return refused("advertise", format!("{name:?} is no name"));
+            return refused("advertise", format!("{name:?} is not a valid name"));
         }
         let liveness = liveness(&flags)?;
         Ok(Self {
@@ -156,7 +156,7 @@ fn read(path: &PathBuf) -> Result<ServeFlags, SettingsError> {
     };
     let size = std::fs::metadata(path).map_err(unreadable)?.len();
     if size > MAX_FILE {
-        return Err(malformed(format!("{size} bytes is too large")));
+        return Err(malformed(format!("file too large: {size} bytes")));
     }
     let text = std::fs::read_to_string(path).map_err(unreadable)?;
     if text.trim().is_empty() {
@@ -183,12 +183,12 @@ fn authority(flags: &ServeFlags) -> Result<Option<AuthorityFiles>, SettingsError
         })),
         (Some(_), None) => refused(
             "ca-key",
-            "is required with --ca-cert: agents get their certificates from this authority",
+            "is required with --ca-cert: the control plane signs agent certificates with it",
         ),
         (None, Some(_)) => refused("ca-cert", "is required with --ca-key"),
         (None, None) if serving.is_some() => refused(
             "tls-cert",
-            "needs --ca-cert and --ca-key: agents trust the authority that signed what is served",
+            "needs --ca-cert and --ca-key: agents must trust the CA that signed the serving certificate",
         ),
         (None, None) => Ok(None),
     }
@@ -238,7 +238,7 @@ fn push_mode(flags: &ServeFlags) -> Result<push::Knobs, SettingsError> {
     let positive = |flag, span: Option<super::value::Span>, default: Duration| {
         let duration = span.map_or(default, |span| span.0);
         if duration.is_zero() {
-            return refused(flag, "0s must be more than zero");
+            return refused(flag, "must be greater than zero");
         }
         Ok(duration)
     };
@@ -273,7 +273,7 @@ fn push_mode(flags: &ServeFlags) -> Result<push::Knobs, SettingsError> {
     Ok(knobs)
 }
 
-/// What is asked of failover while it is off would be waited for in vain.
+/// Validates the failover flags. They are rejected without `--failover`, because they would silently have no effect.
 fn failover(flags: &ServeFlags, liveness: Knobs) -> Result<failover::Knobs, SettingsError> {
     let enabled = flags.failover.unwrap_or(false);
     let defaults = failover::Rules::default();
@@ -321,7 +321,7 @@ fn failover(flags: &ServeFlags, liveness: Knobs) -> Result<failover::Knobs, Sett
     })
 }
 
-/// The variables of this process; one that is no text is nobody's.
+/// Returns the environment variables of this process, without those that are not valid UTF-8.
 fn surroundings() -> Surroundings {
     let variables = std::env::vars_os();
     Surroundings::new(
@@ -366,9 +366,11 @@ fn limits(flags: &ServeFlags) -> Result<Limits, SettingsError> {
         ("max-watches", flags.max_watches, &mut limits.max_watches),
     ] {
         match given {
-            Some(0) => return refused(flag, "0 would serve nobody"),
-            // A semaphore cannot count further.
-            Some(count) if count > 1 << 28 => return refused(flag, format!("{count} is too many")),
+            Some(0) => return refused(flag, "must be at least 1"),
+            // A semaphore cannot hold more permits.
+            Some(count) if count > 1 << 28 => {
+                return refused(flag, format!("{count} is too large"));
+            }
             Some(count) => *limit = count,
             None => {}
         }
@@ -386,7 +388,9 @@ fn limits(flags: &ServeFlags) -> Result<Limits, SettingsError> {
         ),
     ] {
         match given {
-            Some(count) if count > 1 << 28 => return refused(flag, format!("{count} is too many")),
+            Some(count) if count > 1 << 28 => {
+                return refused(flag, format!("{count} is too large"));
+            }
             Some(count) => *limit = count,
             None => {}
         }
@@ -434,7 +438,7 @@ fn audit_log(flags: &ServeFlags) -> Result<Option<audit::Options>, SettingsError
             ("audit-max-backups", flags.audit_max_backups.is_some()),
         ] {
             if is_given {
-                return refused(flag, "makes no sense with standard output");
+                return refused(flag, "cannot be used with standard output");
             }
         }
     }

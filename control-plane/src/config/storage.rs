@@ -1,4 +1,4 @@
-//! Where objects are kept.
+//! Validates `--store` and the `--etcd-*` flags.
 
 use std::path::Path;
 
@@ -9,16 +9,16 @@ use super::{
     settings::{SettingsError, refused},
 };
 
-/// What everything of ours in etcd begins with, if nothing else is said.
+/// The default key prefix in etcd.
 const PREFIX: &str = "evenkeel";
 
 /// The store to open.
 #[derive(Clone, Debug, Default)]
 pub enum Storage {
-    /// In the data directory, for this process alone.
+    /// A file in the data directory, used by this process only.
     #[default]
     Embedded,
-    /// In etcd, shared by all control planes that name the same prefix.
+    /// An etcd cluster, shared by all control planes with the same prefix.
     Etcd(Box<EtcdOptions>),
 }
 
@@ -42,7 +42,7 @@ impl Storage {
         let mut options = EtcdOptions::new(endpoints, &prefix);
         let mut of_tls = of_etcd(flags).into_iter().take(3);
         if let Some((flag, _)) = of_tls.find(|(_, given)| *given && !secure) {
-            return refused(flag, "needs --store etcds://…: etcd:// goes without TLS");
+            return refused(flag, "needs --store etcds://…: etcd:// does not use TLS");
         }
         if let Some(path) = &flags.etcd_ca {
             options.ca = Some(read("etcd-ca", path)?);
@@ -72,7 +72,7 @@ impl Storage {
     }
 }
 
-/// The flags that only etcd has a use for, with whether they are given; those of TLS come first.
+/// Returns each `--etcd-*` flag and whether it is set. The three TLS flags come first.
 fn of_etcd(flags: &ServeFlags) -> [(&'static str, bool); 5] {
     [
         ("etcd-ca", flags.etcd_ca.is_some()),
@@ -91,7 +91,7 @@ fn password(path: &Path) -> Result<String, SettingsError> {
     let flag = "etcd-password-file";
     match String::from_utf8(read(flag, path)?) {
         Ok(text) => Ok(text.trim_end_matches(['\r', '\n']).to_owned()),
-        Err(_) => refused(flag, format!("{}: not text", path.display())),
+        Err(_) => refused(flag, format!("{}: not valid UTF-8", path.display())),
     }
 }
 
@@ -117,7 +117,7 @@ impl std::str::FromStr for Place {
             Some(("etcds", rest)) => (true, rest),
             _ => {
                 return Err(format!(
-                    "{text:?} is neither `embedded` nor etcd://HOST:PORT,…/PREFIX nor etcds://…"
+                    "{text:?} is not valid: expected `embedded`, etcd://HOST:PORT,…/PREFIX or etcds://…"
                 ));
             }
         };
@@ -130,7 +130,7 @@ impl std::str::FromStr for Place {
                 let uri = format!("{scheme}://{member}");
                 match uri.parse::<http::Uri>() {
                     Ok(parsed) if parsed.port().is_some() && !member.contains('@') => Ok(uri),
-                    _ => Err(format!("{member:?} is no HOST:PORT of etcd")),
+                    _ => Err(format!("{member:?} is not a valid HOST:PORT")),
                 }
             })
             .collect::<Result<_, _>>()?;
@@ -176,11 +176,11 @@ mod tests {
                     true,
                 ),
             ),
-            ("etcd://a", Err(r#""a" is no HOST:PORT of etcd"#)),
-            ("etcd://a:2379,", Err(r#""" is no HOST:PORT of etcd"#)),
+            ("etcd://a", Err(r#""a" is not a valid HOST:PORT"#)),
+            ("etcd://a:2379,", Err(r#""" is not a valid HOST:PORT"#)),
             (
                 "etcd://u:p@a:1",
-                Err(r#""u:p@a:1" is no HOST:PORT of etcd"#),
+                Err(r#""u:p@a:1" is not a valid HOST:PORT"#),
             ),
         ];
         for (text, expected) in table {

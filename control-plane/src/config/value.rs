@@ -1,10 +1,10 @@
-//! Durations and sizes as people write them.
+//! Parsers for flag values: durations, sizes and image references.
 
 use std::{fmt, str::FromStr, time::Duration};
 
 use serde::{Deserialize, Deserializer, de};
 
-/// Anything longer stands for ever, and cannot be added to every moment.
+/// The longest accepted duration. A much longer one could overflow when it is added to an instant.
 const LONGEST: Duration = Duration::from_hours(10 * 366 * 24);
 
 /// A positive duration, written `10s` or `1m30s`.
@@ -21,10 +21,10 @@ impl FromStr for Span {
         let duration = humantime::parse_duration(text)
             .map_err(|error| format!("{error}; write it like 10s, 1m30s or 2h"))?;
         if duration.is_zero() {
-            return Err("a duration of zero makes no sense here".into());
+            return Err("the duration must be greater than zero".into());
         }
         if duration > LONGEST {
-            return Err("a duration of more than ten years makes no sense here".into());
+            return Err("the duration must be at most ten years".into());
         }
         Ok(Self(duration))
     }
@@ -54,14 +54,14 @@ impl FromStr for Size {
             .parse::<usize>()
             .map_err(|_| "not a number of bytes; write it like 3145728, 512Ki or 3Mi".to_owned())?;
         match number.checked_mul(unit) {
-            Some(0) => Err("a size of zero makes no sense here".into()),
+            Some(0) => Err("the size must be greater than zero".into()),
             Some(bytes) => Ok(Self(bytes)),
             None => Err("too large".into()),
         }
     }
 }
 
-/// A container image as a pod names it: `registry.example.com/evenkeel-agent:0.1.0`, with or without a digest.
+/// A container image reference, such as `registry.example.com/evenkeel-agent:0.1.0`, with or without a digest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Image(pub String);
 
@@ -72,7 +72,8 @@ impl FromStr for Image {
         let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"._-/:@".contains(&byte);
         if text.is_empty() || !text.bytes().all(fits) {
             return Err(
-                "not an image; write it like registry.example.com/evenkeel-agent:0.1.0".into(),
+                "not an image reference; write it like registry.example.com/evenkeel-agent:0.1.0"
+                    .into(),
             );
         }
         Ok(Self(text.to_owned()))

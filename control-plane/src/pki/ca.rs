@@ -1,4 +1,4 @@
-//! The certificate authority: it vouches for the control plane, its administrator and its agents.
+//! The certificate authority (CA), which signs the serving, admin and agent certificates.
 
 use std::{fmt, path::Path, time::Duration};
 
@@ -17,12 +17,12 @@ use x509_parser::{
 
 use super::{PkiError, files};
 
-/// Clocks of the two sides may differ by this much at the start of a certificate's life.
+/// How far `notBefore` is backdated, to tolerate clock skew.
 const BACKDATE: Duration = Duration::from_mins(5);
-/// How long the control plane's own authority lives.
+/// The lifetime of a generated CA.
 const LIFETIME: Duration = Duration::from_hours(10 * 365 * 24);
 
-/// A certificate and its key. Printing it shows neither key nor certificate.
+/// A CA certificate and its private key. The `Debug` output shows neither.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     certificate: CertificateDer<'static>,
@@ -33,14 +33,14 @@ pub struct Authority {
 
 impl fmt::Debug for Authority {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Authority")
+        f.debug_struct("CertificateAuthority")
             .field("pin", &self.pin)
             .field("not_after", &self.not_after)
             .finish_non_exhaustive()
     }
 }
 
-/// A subject: common name, and organization where there is one.
+/// Returns a subject with a common name and an optional organization.
 pub fn subject(common_name: &str, organization: Option<&str>) -> DistinguishedName {
     let mut name = DistinguishedName::new();
     if let Some(organization) = organization {
@@ -50,7 +50,7 @@ pub fn subject(common_name: &str, organization: Option<&str>) -> DistinguishedNa
     name
 }
 
-/// When a certificate that begins then was issued.
+/// Returns the time of issue of a certificate, given its backdated `notBefore`.
 pub fn issued(not_before: Timestamp) -> Timestamp {
     later(not_before, BACKDATE)
 }
@@ -72,34 +72,34 @@ fn hex_digits(mut text: String, byte: u8) -> String {
 fn random_serial() -> Result<SerialNumber, PkiError> {
     let mut bytes = [0_u8; 16];
     fill(&mut bytes)
-        .map_err(|_| PkiError::Issue("the system gives no random numbers".to_owned()))?;
+        .map_err(|_| PkiError::Issue("the system's random generator failed".to_owned()))?;
     // A serial number is positive and has no leading zero.
     bytes[0] = (bytes[0] & 0x7f) | 0x40;
     Ok(SerialNumber::from_slice(&bytes))
 }
 
 impl Authority {
-    /// Opens the control plane's own authority in a directory, or makes it when there is none.
+    /// Loads the CA from `directory`, or generates one if the directory has none.
     pub fn open_or_create(directory: &Path, now: Timestamp) -> Result<Self, PkiError> {
         files::private_directory(directory)?;
         let (certificate, key) = (directory.join("ca.crt"), directory.join("ca.key"));
         if files::read_if_there(&certificate)?.is_some() {
             return Self::load(&certificate, &key, now);
         }
-        // The key goes first: one without a certificate is left by a crash, and nobody has trusted it yet.
+        // The key is written first. A crash can then leave only a key without a certificate, which no client trusts yet.
         let (certificate_pem, key_pem) = Self::generate(now)?;
         files::write_private(&key, key_pem.as_bytes())?;
         files::write_private(&certificate, certificate_pem.as_bytes())?;
-        tracing::info!(directory = %directory.display(), "made a certificate authority");
+        tracing::info!(directory = %directory.display(), "CA generated");
         Self::load(&certificate, &key, now)
     }
 
-    /// A new one: certificate and key, in PEM.
+    /// Generates a CA, and returns its certificate and key in PEM.
     pub(super) fn generate(now: Timestamp) -> Result<(String, String), PkiError> {
         let issue = |error: rcgen::Error| PkiError::Issue(error.to_string());
         let key = KeyPair::generate().map_err(issue)?;
         let mut params = CertificateParams::default();
-        // No two authorities share a name, so that clients and error texts can tell one from another.
+        // Each CA gets a unique name, so that clients and error messages can tell two of them apart.
         let serial = random_serial()?;
         let name = serial.as_ref()[..4]
             .iter()
@@ -120,7 +120,7 @@ impl Authority {
         Ok((certificate.pem(), key.serialize_pem()))
     }
 
-    /// Reads an authority from a certificate file and a key file, and checks that they are one, and good now.
+    /// Loads a CA from a certificate file and a key file, and checks that they match and are valid at `now`.
     pub fn load(
         certificate_path: &Path,
         key_path: &Path,
@@ -131,12 +131,12 @@ impl Authority {
         let der = files::certificates(certificate_path, &text)?.remove(0);
         let key_der = files::private_key(key_path, &files::read(key_path)?)?;
         let key = KeyPair::try_from(key_der)
-            .map_err(|_| PkiError::file(key_path, "not a private key of a supported kind"))?;
+            .map_err(|_| PkiError::file(key_path, "not a private key of a supported type"))?;
         let (not_before, not_after, spki) = {
             let (_, certificate) = X509Certificate::from_der(&der)
                 .map_err(|error| bad(format!("not a certificate: {error}")))?;
             if !certificate.is_ca() {
-                return Err(bad("not the certificate of an authority".into()));
+                return Err(bad("not a CA certificate".into()));
             }
             if certificate
                 .key_usage()
@@ -144,7 +144,7 @@ impl Authority {
                 .flatten()
                 .is_some_and(|usage| !usage.value.key_cert_sign())
             {
-                return Err(bad("its key may not sign certificates".into()));
+                return Err(bad("the key usage lacks keyCertSign".into()));
             }
             let time = |time: ASN1Time| {
                 Timestamp::from_second(time.timestamp())
@@ -173,7 +173,7 @@ impl Authority {
         }
         let certificate = CertificateDer::from(der);
         let issuer = Issuer::from_ca_cert_der(&certificate, key)
-            .map_err(|error| bad(format!("cannot be used to issue: {error}")))?;
+            .map_err(|error| bad(format!("cannot be used to issue certificates: {error}")))?;
         let pin = Sha256::digest(&spki)
             .into_iter()
             .fold("sha256:".to_owned(), hex_digits);
@@ -186,8 +186,8 @@ impl Authority {
         })
     }
 
-    /// Issues a certificate for a public key, from five minutes ago for `lifetime`, but never beyond the authority's
-    /// own life. The rest is as `params` say.
+    /// Issues a certificate for a public key, valid from five minutes ago until `lifetime` from now, but never outside the CA's
+    /// validity. All other fields come from `params`.
     pub fn issue(
         &self,
         mut params: CertificateParams,
@@ -217,7 +217,7 @@ impl Authority {
         self.not_after
     }
 
-    /// `sha256:` and the hex digest of the public key's SubjectPublicKeyInfo: kubeadm's form.
+    /// Returns the CA pin in kubeadm's form: `sha256:` and the hex digest of the SubjectPublicKeyInfo.
     pub fn pin(&self) -> &str {
         &self.pin
     }

@@ -1,8 +1,8 @@
-//! Why key material is refused.
+//! Errors about keys and certificates.
 
 use std::path::{Path, PathBuf};
 
-/// Nothing of this shows a key.
+/// An error about a key or certificate. No message includes key material.
 #[derive(Debug, thiserror::Error)]
 pub enum PkiError {
     #[error("{}: {source}", path.display())]
@@ -10,12 +10,12 @@ pub enum PkiError {
         path: PathBuf,
         source: std::io::Error,
     },
-    /// A file is there and is not good.
+    /// The file exists, but its content is invalid.
     #[error("{}: {reason}", path.display())]
     File { path: PathBuf, reason: String },
     #[error("advertised address \"{name}\": {reason}")]
     Advertise { name: String, reason: String },
-    #[error("certificate could not be issued: {0}")]
+    #[error("failed to issue a certificate: {0}")]
     Issue(String),
     #[error("TLS configuration: {0}")]
     Tls(#[from] rustls::Error),

@@ -11,7 +11,7 @@ use pem::Pem;
 
 use super::PkiError;
 
-/// More than any chain of certificates needs.
+/// The maximum size of a PEM file, which is far more than any certificate chain needs.
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
 fn io(path: &Path) -> impl FnOnce(std::io::Error) -> PkiError + '_ {
@@ -30,18 +30,18 @@ pub fn private_directory(path: &Path) -> Result<(), PkiError> {
         .map_err(io(path))
 }
 
-/// Replaces a file in one step; only its owner may read it. A crash leaves the old one or the new one.
+/// Replaces a file atomically, with mode 0600. A crash leaves either the old or the new content.
 pub fn write_private(path: &Path, content: &[u8]) -> Result<(), PkiError> {
     let directory = path
         .parent()
-        .ok_or_else(|| PkiError::file(path, "not a path of a file"))?;
+        .ok_or_else(|| PkiError::file(path, "not a file path"))?;
     let mut name = path
         .file_name()
-        .ok_or_else(|| PkiError::file(path, "not a path of a file"))?
+        .ok_or_else(|| PkiError::file(path, "not a file path"))?
         .to_owned();
     name.push(".new");
     let temporary = directory.join(name);
-    // Left by a crash; its content is nobody's.
+    // A crash may have left a temporary file, whose content was never used.
     match fs::remove_file(&temporary) {
         Ok(()) => {}
         Err(error) if error.kind() == ErrorKind::NotFound => {}
@@ -61,7 +61,7 @@ pub fn write_private(path: &Path, content: &[u8]) -> Result<(), PkiError> {
         .map_err(io(directory))
 }
 
-/// `None`: there is no such file.
+/// Reads a file, or returns `None` if it does not exist.
 pub fn read_if_there(path: &Path) -> Result<Option<String>, PkiError> {
     let size = match fs::metadata(path) {
         Ok(metadata) => metadata.len(),
@@ -85,7 +85,7 @@ fn blocks(path: &Path, text: &str) -> Result<Vec<Pem>, PkiError> {
     pem::parse_many(text).map_err(|error| PkiError::file(path, format!("not PEM: {error}")))
 }
 
-/// All certificates of a PEM file, in DER; at least one.
+/// Returns the certificates of a PEM file in DER. Fails if there is none.
 pub fn certificates(path: &Path, text: &str) -> Result<Vec<Vec<u8>>, PkiError> {
     let certificates: Vec<_> = blocks(path, text)?
         .into_iter()
@@ -98,7 +98,7 @@ pub fn certificates(path: &Path, text: &str) -> Result<Vec<Vec<u8>>, PkiError> {
     Ok(certificates)
 }
 
-/// The private key of a PEM file, in DER. Other blocks (`EC PARAMETERS`) may stand before it.
+/// Returns the private key of a PEM file in DER. Other blocks, such as `EC PARAMETERS`, may precede it.
 pub fn private_key(path: &Path, text: &str) -> Result<Vec<u8>, PkiError> {
     let key = blocks(path, text)?
         .into_iter()
@@ -107,7 +107,7 @@ pub fn private_key(path: &Path, text: &str) -> Result<Vec<u8>, PkiError> {
     if key.tag() == "ENCRYPTED PRIVATE KEY" {
         return Err(PkiError::file(
             path,
-            "the private key is encrypted; a plain one is needed",
+            "the private key is encrypted; decrypt it first",
         ));
     }
     Ok(key.into_contents())
@@ -151,7 +151,7 @@ mod tests {
             ),
             (
                 private_key(path, key).map(drop),
-                "some.pem: the private key is encrypted; a plain one is needed",
+                "some.pem: the private key is encrypted; decrypt it first",
             ),
         ] {
             assert_eq!(outcome.unwrap_err().to_string(), expected);

@@ -1,4 +1,4 @@
-//! Kubeconfigs: the administrator's, with a client certificate, and the one of cluster-info, without.
+//! Generates the admin kubeconfig, with a client certificate, and the kubeconfig in cluster-info, without credentials.
 
 use std::{path::Path, time::Duration};
 
@@ -14,7 +14,7 @@ use super::{Authority, PkiError, ca::subject, files};
 pub const ADMIN: &str = "evenkeel-admin";
 const LIFETIME: Duration = Duration::from_hours(365 * 24);
 
-/// A kubeconfig with a CA and a server only, as cluster-info publishes it.
+/// Returns a kubeconfig with only a CA and a server, as cluster-info publishes it.
 pub fn anonymous(server: &str, authority: &Authority) -> String {
     let ca = BASE64_STANDARD.encode(authority.certificate_pem());
     format!(
@@ -23,7 +23,7 @@ pub fn anonymous(server: &str, authority: &Authority) -> String {
     )
 }
 
-/// What of an existing file decides whether it is still good.
+/// The fields of an existing kubeconfig that decide whether it must be rewritten.
 #[derive(Deserialize)]
 struct Existing {
     clusters: Vec<NamedCluster>,
@@ -53,8 +53,8 @@ struct User {
     client_certificate_data: String,
 }
 
-/// Writes the administrator's kubeconfig when there is none, when it expires within a third of its life, or when the
-/// server's address or authority changed. Says whether it did.
+/// Writes the admin kubeconfig if it is missing or invalid, if its certificate is in the last third of its lifetime, or if the
+/// server's address or the CA has changed. Returns whether it wrote the file.
 pub(super) fn ensure_admin(
     path: &Path,
     server: &str,
@@ -86,7 +86,7 @@ fn is_good(text: &str, server: &str, authority: &Authority, now: Timestamp) -> b
         && cluster.cluster.certificate_authority_data
             == BASE64_STANDARD.encode(authority.certificate_pem())
         && certificate.is_some_and(|identity| {
-            // One that ends with the authority cannot be renewed into a longer life.
+            // A certificate that expires with the CA cannot be extended by renewing it.
             let renewable = super::is_due(identity.not_after, LIFETIME, now)
                 && authority.not_after() > identity.not_after;
             identity.user.name == ADMIN && !renewable

@@ -1,8 +1,8 @@
-//! Keys and certificates of the control plane: its authority, the certificate it serves, the administrator's kubeconfig.
+//! The control plane's keys and certificates: the CA, the serving certificate and the admin kubeconfig.
 //!
-//! The authority is made on the first start, under `pki/` of the data directory, or is the operator's. The serving
-//! certificate lives in memory and is renewed while it serves; the operator's is read again when its files change.
-//! Key material is never logged, and no error shows any.
+//! The CA is generated in `pki/` of the data directory at the first start, unless `--ca-cert` supplies one. A generated serving
+//! certificate is kept in memory and renewed without a restart. One from `--tls-cert` is reloaded when its files change.
+//! Key material never appears in logs or errors.
 
 mod ca;
 mod error;
@@ -37,23 +37,23 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-/// How often expiry is looked at.
+/// How often certificates are checked for renewal.
 const LOOK_PERIOD: Duration = Duration::from_hours(1);
-/// The same where the operator's files may change at any time.
+/// How often the files of `--tls-cert` and `--tls-key` are reloaded.
 const FILES_PERIOD: Duration = Duration::from_mins(1);
 
-/// Files of the operator's own authority.
+/// The files of a CA that the operator supplies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuthorityFiles {
-    /// PEM.
+    /// The CA certificate in PEM.
     pub certificate: PathBuf,
-    /// PEM; needed, since agents and the administrator get their certificates from this authority.
+    /// The CA key in PEM, which signs the agent and admin certificates.
     pub key: PathBuf,
-    /// A serving certificate that the authority has signed. Without one, the control plane issues its own.
+    /// A serving certificate signed by this CA. If it is `None`, the control plane issues its own.
     pub serving: Option<ServingFiles>,
 }
 
-/// Where key material is and what it is for.
+/// The location of the key material, and the names that the serving certificate must cover.
 #[derive(Clone, Debug)]
 pub struct PkiOptions {
     pub data_dir: PathBuf,
@@ -61,7 +61,7 @@ pub struct PkiOptions {
     pub bind: SocketAddr,
     /// Further DNS names and IP addresses that clients reach the server by.
     pub advertise: Vec<String>,
-    /// The operator's authority, instead of one of our own.
+    /// The operator's CA, used instead of a generated one.
     pub operator: Option<AuthorityFiles>,
 }
 
@@ -77,11 +77,11 @@ pub struct Pki {
     config: watch::Sender<Arc<ServerConfig>>,
 }
 
-/// What is served now.
+/// The serving certificate in use.
 struct Shown {
     leaf: CertificateDer<'static>,
     not_after: Timestamp,
-    /// The last complaint about the operator's files, said once.
+    /// The last renewal error, kept so that a repeated error is logged only once.
     complaint: Option<String>,
 }
 
@@ -94,7 +94,7 @@ impl fmt::Debug for Pki {
     }
 }
 
-/// Less than a third of its life is left.
+/// Returns whether less than a third of a certificate's lifetime is left.
 fn is_due(not_after: Timestamp, lifetime: Duration, now: Timestamp) -> bool {
     let left = not_after.duration_since(now);
     left < jiff::SignedDuration::try_from(lifetime / 3).unwrap_or(jiff::SignedDuration::MAX)
@@ -106,14 +106,14 @@ fn not_after(der: &[u8]) -> Option<Timestamp> {
 }
 
 impl Pki {
-    /// Opens or makes everything, and writes the administrator's kubeconfig (`admin.kubeconfig` in the data directory).
+    /// Loads or generates the CA and the serving certificate, and writes `admin.kubeconfig` in the data directory.
     pub fn open(options: &PkiOptions, now: Timestamp) -> Result<Self, PkiError> {
         let authority = Arc::new(match &options.operator {
             None => Authority::open_or_create(&options.data_dir.join("pki"), now)?,
             Some(files) => Authority::load(&files.certificate, &files.key, now)?,
         });
         if is_due(authority.not_after(), Duration::from_hours(365 * 24), now) {
-            tracing::warn!(not_after = %authority.not_after(), "the certificate authority expires within months");
+            tracing::warn!(not_after = %authority.not_after(), "the certificate authority expires within four months");
         }
         let names = serving::names(
             options.bind.ip(),
@@ -148,7 +148,7 @@ impl Pki {
         Ok(pki)
     }
 
-    /// The TLS configuration to accept connections with; it changes when the certificate does.
+    /// Returns a watch of the server's TLS configuration, which changes with the serving certificate.
     pub fn server_config(&self) -> watch::Receiver<Arc<ServerConfig>> {
         self.config.subscribe()
     }
@@ -157,7 +157,7 @@ impl Pki {
         &self.authority
     }
 
-    /// `sha256:<hex>` of the authority's public key: what an agent checks before it trusts.
+    /// Returns the `sha256:<hex>` pin of the CA's public key, which a joining agent verifies.
     pub fn ca_pin(&self) -> &str {
         self.authority.pin()
     }
@@ -170,24 +170,24 @@ impl Pki {
         &self.admin_kubeconfig
     }
 
-    /// The URL of the server as seen from this host.
+    /// Returns the URL of the server as seen from this host.
     pub fn local_server(&self) -> &str {
         &self.server
     }
 
-    /// When the serving certificate expires.
+    /// Returns the expiry time of the serving certificate.
     pub fn serving_not_after(&self) -> Timestamp {
         self.shown.lock().not_after
     }
 
     fn ensure_admin_kubeconfig(&self, now: Timestamp) -> Result<(), PkiError> {
         if kubeconfig::ensure_admin(&self.admin_kubeconfig, &self.server, &self.authority, now)? {
-            tracing::info!(path = %self.admin_kubeconfig.display(), "wrote the administrator's kubeconfig");
+            tracing::info!(path = %self.admin_kubeconfig.display(), "admin kubeconfig written");
         }
         Ok(())
     }
 
-    /// Renews what is due, and reads the operator's files again. Runs until `stop`.
+    /// Renews certificates and reloads the operator's files periodically, until `stop` is cancelled.
     pub async fn run(&self, clock: Clock, stop: CancellationToken) {
         let mut look = tokio::time::interval(if self.operator_serving.is_some() {
             FILES_PERIOD
@@ -203,24 +203,24 @@ impl Pki {
         }
     }
 
-    /// One look: what fails is told, and what is served stays.
+    /// Renews or reloads the certificates once. An error is logged, and the current certificate stays in use.
     pub fn look(&self, now: Timestamp) {
         if let Err(error) = self.renew_serving(now) {
             let complaint = error.to_string();
             let mut shown = self.shown.lock();
             if shown.complaint.as_deref() != Some(&complaint) {
-                tracing::warn!(%error, not_after = %shown.not_after, "the serving certificate stays as it is");
+                tracing::warn!(%error, not_after = %shown.not_after, "failed to renew the serving certificate; keeping the current one");
                 shown.complaint = Some(complaint);
             }
         }
         if let Err(error) = self.ensure_admin_kubeconfig(now) {
-            tracing::warn!(%error, "the administrator's kubeconfig could not be renewed");
+            tracing::warn!(%error, "failed to renew the admin kubeconfig");
         }
     }
 
     fn renew_serving(&self, now: Timestamp) -> Result<(), PkiError> {
         let serving = match &self.operator_serving {
-            // One that ends with the authority cannot be renewed into a longer life.
+            // A certificate that expires with the CA cannot be extended by renewing it.
             None if is_due(self.serving_not_after(), serving::LIFETIME, now)
                 && self.authority.not_after() > self.serving_not_after() =>
             {
@@ -243,7 +243,7 @@ impl Pki {
     }
 }
 
-/// An address that is bound to all interfaces is reached by the loopback one.
+/// Returns the URL for clients on this host. A wildcard bind address is replaced by the loopback address.
 fn local_url(bind: SocketAddr) -> String {
     let ip = match bind.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),

@@ -1,4 +1,4 @@
-//! The certificate that the control plane shows: issued by its authority, or the operator's.
+//! The serving certificate, which is either issued from the CA or loaded from `--tls-cert`.
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
@@ -17,7 +17,7 @@ use rustls::{
 
 use super::{Authority, PkiError, ca::subject, files, tls};
 
-/// A serving certificate lives this long, in memory only: every start issues a new one.
+/// The lifetime of an issued serving certificate. It is kept only in memory, so every start issues a new one.
 pub(super) const LIFETIME: Duration = Duration::from_hours(90 * 24);
 
 /// Names under which the control plane is reached inside a Kubernetes cluster.
@@ -28,10 +28,10 @@ const SERVICE_NAMES: [&str; 4] = [
     "kubernetes.default.svc.cluster.local",
 ];
 
-/// Files of the operator's own serving certificate.
+/// The files of a serving certificate that the operator supplies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServingFiles {
-    /// PEM: the certificate, then its intermediates.
+    /// The certificate in PEM, followed by its intermediates.
     pub certificate: PathBuf,
     pub key: PathBuf,
 }
@@ -42,7 +42,7 @@ pub(super) struct Serving {
     pub key: PrivateKeyDer<'static>,
 }
 
-/// All names of the serving certificate: the fixed ones, the host's own, the bound address and the advertised ones.
+/// Returns the subject alternative names: the fixed ones, the bind address, the host name and the advertised names.
 pub(super) fn names(
     bind: IpAddr,
     host: Option<&str>,
@@ -55,7 +55,7 @@ pub(super) fn names(
         }
     };
     let dns = |name: &str| -> Result<SanType, String> {
-        // What may be in a certificate is more than what a client will ever match.
+        // A certificate can hold names that no client would ever match, so the name is validated as a DNS name first.
         rustls::pki_types::DnsName::try_from(name.strip_prefix("*.").unwrap_or(name))
             .map_err(|_| "neither an IP address nor a DNS name".to_owned())?;
         name.try_into()
@@ -70,7 +70,7 @@ pub(super) fn names(
     if !bind.is_unspecified() {
         add(SanType::IpAddress(bind));
     }
-    // A host's name may be anything; one that cannot be in a certificate is no name to reach it by.
+    // A host name that is not a valid DNS name is skipped, because no client can connect to it.
     if let Some(Ok(name)) = host.map(dns) {
         add(name);
     }
@@ -105,7 +105,7 @@ impl Serving {
         })
     }
 
-    /// Reads the operator's certificate and key, and checks that clients which trust the authority will accept them.
+    /// Loads the operator's certificate and key, and checks that clients which trust the CA will accept them.
     pub fn load(
         files_: &ServingFiles,
         authority: &Authority,
@@ -118,7 +118,7 @@ impl Serving {
             .collect();
         let key = files::private_key(&files_.key, &files::read(&files_.key)?)?;
         let key = PrivateKeyDer::try_from(key)
-            .map_err(|_| PkiError::file(&files_.key, "not a private key of a supported kind"))?;
+            .map_err(|_| PkiError::file(&files_.key, "not a private key of a supported type"))?;
         let bad = |error: rustls::Error| PkiError::file(path, super::tls::explain(&error));
         let leaf = ParsedCertificate::try_from(&chain[0]).map_err(bad)?;
         let mut roots = RootCertStore::empty();
@@ -137,14 +137,13 @@ impl Serving {
         Ok(Self { chain, key })
     }
 
-    /// When the leaf expires.
+    /// Returns the expiry time of the leaf certificate.
     pub fn not_after(&self) -> Timestamp {
         super::not_after(&self.chain[0]).unwrap_or(Timestamp::MIN)
     }
 }
 
-/// The name of this host, where the system tells it in a file.
-/// What this machine calls itself.
+/// Returns the lower-case host name of this machine, or `None` if `/proc` does not provide it.
 pub fn host_name() -> Option<String> {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname").ok()?;
     let name = name.trim();

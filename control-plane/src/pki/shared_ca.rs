@@ -1,5 +1,5 @@
-//! One authority for all control planes on one store. It is kept beside the objects, where the API does not show it; whoever
-//! reads the store itself reads every Secret anyway.
+//! The CA that all control planes on one store share. It is stored outside the API's objects, so the API never serves it.
+//! Direct access to the store exposes it, as it does every Secret.
 
 use std::path::Path;
 
@@ -8,10 +8,10 @@ use jiff::Timestamp;
 
 use super::{Authority, PkiError, files};
 
-/// The name under which the store keeps it: the certificate, and behind it the key, in PEM.
+/// The state key of the CA. Its value is the certificate followed by the key, in PEM.
 const NAME: &str = "pki/authority";
 
-/// Why there is no common authority.
+/// An error in agreeing on the shared CA.
 #[derive(Debug, thiserror::Error)]
 pub enum CommonError {
     #[error(transparent)]
@@ -20,8 +20,8 @@ pub enum CommonError {
     Store(#[from] CommitError),
 }
 
-/// Puts the authority that all have in common into `directory`: the one that the store knows, or else the one that is there,
-/// or a new one, which the store knows from then on.
+/// Writes the shared CA into `directory`. If the store has no CA yet, it takes the one in `directory`, or a newly generated
+/// one. Fails if `directory` holds a CA that differs from the store's.
 pub async fn settle(store: &Store, directory: &Path, now: Timestamp) -> Result<(), CommonError> {
     let (certificate, key) = (directory.join("ca.crt"), directory.join("ca.key"));
     let own = match files::read_if_there(&certificate)? {
@@ -38,7 +38,7 @@ pub async fn settle(store: &Store, directory: &Path, now: Timestamp) -> Result<(
         if settled == offered {
             return Ok(());
         }
-        let reason = "not the authority of the other control planes on this store; move pki/ away to take theirs";
+        let reason = "differs from the CA of the other control planes on this store; move pki/ away to use theirs";
         return Err(PkiError::file(&certificate, reason).into());
     }
     let text = std::str::from_utf8(&settled).unwrap_or_default();

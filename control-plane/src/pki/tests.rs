@@ -1,4 +1,4 @@
-//! Starts, restarts, broken files, renewal and hot swap, over real TLS in this process.
+//! Tests of starts, restarts, invalid files, renewal and hot reload, over real TLS in this process.
 
 use std::{fs, io::Write as _, os::unix::fs::PermissionsExt as _};
 
@@ -59,7 +59,7 @@ fn fixed(now: Timestamp) -> Clock {
     Arc::new(move || now)
 }
 
-/// A client that trusts one authority, with or without a certificate.
+/// Returns a client that trusts one CA, with or without a client certificate.
 fn client(
     trusted: &Authority,
     identity: Option<(CertificateDer<'static>, KeyPair)>,
@@ -101,7 +101,7 @@ fn client_certificate(
 
 type ServerSide = tokio_rustls::server::TlsStream<tokio::io::DuplexStream>;
 
-/// One connection: both ends after a handshake and one exchanged byte, or what went wrong at the server.
+/// Performs a handshake and exchanges one byte. Returns both ends of the connection, or the first error.
 async fn connect(
     server: &Arc<ServerConfig>,
     server_time: Timestamp,
@@ -197,7 +197,7 @@ fn broken_authorities_are_refused_with_path_and_reason() {
             "entity not found",
         ),
         (
-            "the key is another's",
+            "the key does not match",
             |_, key| fs::write(key, KeyPair::generate().unwrap().serialize_pem()).unwrap(),
             "ca.key",
             "not the key of the certificate in",
@@ -227,14 +227,14 @@ fn broken_authorities_are_refused_with_path_and_reason() {
             "not a certificate",
         ),
         (
-            "the certificate is no authority's",
+            "the certificate is not a CA",
             |certificate, key| {
                 let leaf = KeyPair::from_pem(&fs::read_to_string(key).unwrap()).unwrap();
                 let params = CertificateParams::new(["x".to_owned()]).unwrap();
                 fs::write(certificate, params.self_signed(&leaf).unwrap().pem()).unwrap();
             },
             "ca.crt",
-            "not the certificate of an authority",
+            "not a CA certificate",
         ),
     ];
     for (what, damage, file, reason) in cases {
@@ -334,7 +334,7 @@ async fn foreign_expired_and_future_certificates_fail_the_handshake_and_say_why(
             .unwrap_err();
         assert!(error.contains(expected), "{what}: {error}");
     }
-    // A server with another authority is not trusted.
+    // A client that trusts another CA rejects the server.
     let stranger = client(theirs.authority(), None, fixed(start()));
     let error = connect(&server, start(), &stranger)
         .await
@@ -368,7 +368,7 @@ fn a_connection_that_outlives_its_certificate_is_refused_with_the_next_request()
     );
 }
 
-/// A wall clock that goes with tokio's.
+/// Returns a wall clock that advances with tokio's time.
 fn moving() -> Clock {
     let zero = tokio::time::Instant::now();
     Arc::new(move || start() + zero.elapsed())
@@ -398,7 +398,7 @@ async fn the_serving_certificate_is_renewed_before_it_expires_and_swapped_under_
     let after = config.borrow_and_update().clone();
     assert!(pki.serving_not_after() > clock() + DAY * 85);
 
-    // The open connection goes on; a new one gets the new certificate, by a cheap resumption at first.
+    // The open connection keeps working. A new client gets the new certificate, and can then resume its session.
     old_far.write_all(b"still here").await.unwrap();
     old_far.flush().await.unwrap();
     let mut heard = [0; 10];
@@ -414,7 +414,7 @@ async fn the_serving_certificate_is_renewed_before_it_expires_and_swapped_under_
         Some(HandshakeKind::Resumed)
     );
 
-    // The first certificate would have expired by now; its successor is still good.
+    // The first certificate has expired by now, but its successor is valid.
     tokio::time::sleep(DAY * 40).await;
     let (_near, _far) = connect(
         &config.borrow_and_update().clone(),
@@ -444,7 +444,7 @@ async fn tickets_stay_good_across_a_swap_of_certificates() {
     );
 }
 
-/// The operator's files: an authority of their own, and a serving certificate from it.
+/// A CA and a serving certificate that the operator supplies.
 struct Operator {
     directory: tempfile::TempDir,
     authority: Authority,
@@ -471,7 +471,7 @@ impl Operator {
         let params = CertificateParams::new(["localhost".to_owned()]).unwrap();
         let certificate = authority.issue(params, &key, lifetime, start()).unwrap();
         fs::write(self.path("tls.crt"), certificate.pem()).unwrap();
-        // As openssl writes keys of this kind.
+        // openssl writes an `EC PARAMETERS` block before an EC key.
         let mut file = fs::File::create(self.path("tls.key")).unwrap();
         write!(
             file,
@@ -502,10 +502,7 @@ async fn the_operators_files_are_used_read_again_when_they_change_and_kept_out_w
     let data = tempfile::tempdir().unwrap();
     let pki = Pki::open(&operator.options(data.path()), start()).unwrap();
     assert_eq!(pki.ca_pin(), operator.authority.pin());
-    assert!(
-        !data.path().join("pki").exists(),
-        "no authority of our own is made"
-    );
+    assert!(!data.path().join("pki").exists(), "no CA is generated");
     let config = |pki: &Pki| pki.server_config().borrow().clone();
     let trusting = client(&operator.authority, None, fixed(start()));
     connect(&config(&pki), start(), &trusting).await.unwrap();
@@ -523,7 +520,10 @@ async fn the_operators_files_are_used_read_again_when_they_change_and_kept_out_w
 
     operator.write_serving(&operator.authority, DAY * 20);
     pki.look(start());
-    assert!(!Arc::ptr_eq(&first, &config(&pki)), "a good one is taken");
+    assert!(
+        !Arc::ptr_eq(&first, &config(&pki)),
+        "a valid file is loaded"
+    );
     assert_eq!(pki.serving_not_after(), days(20));
     connect(&config(&pki), start(), &trusting).await.unwrap();
 }
@@ -533,11 +533,11 @@ fn the_operators_serving_certificate_must_fit() {
     type Break = fn(&Operator);
     let cases: [(&str, Break, Timestamp, &str, &str); 4] = [
         (
-            "from another authority",
+            "from another CA",
             |operator| operator.write_serving(&Operator::new().authority, DAY),
             start(),
             "tls.crt",
-            "not signed by the given authority",
+            "not signed by the configured CA",
         ),
         ("expired", |_| {}, days(11), "tls.crt", "has expired"),
         (
@@ -551,7 +551,7 @@ fn the_operators_serving_certificate_must_fit() {
             },
             start(),
             "tls.key",
-            "the key is not the certificate's",
+            "the key does not match the certificate",
         ),
         (
             "no key",

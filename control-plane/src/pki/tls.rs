@@ -1,4 +1,4 @@
-//! The TLS side of the server.
+//! The server's TLS configuration.
 
 use std::sync::Arc;
 
@@ -10,18 +10,17 @@ use rustls::{
 
 use super::{Authority, PkiError, serving::Serving};
 
-/// The one provider of the workspace.
+/// Returns the crypto provider that the whole workspace uses.
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::aws_lc_rs::default_provider())
 }
 
-/// What makes session tickets. One for the life of the process, so that reconnecting stays cheap when the certificate
-/// changes.
+/// Returns a session ticket issuer. The process keeps one for its lifetime, so that sessions resume across certificate renewals.
 pub(super) fn ticketer() -> Result<Arc<dyn ProducesTickets>, PkiError> {
     Ok(rustls::crypto::aws_lc_rs::Ticketer::new()?)
 }
 
-/// Client certificates are optional, and verified against the authority when given.
+/// Builds the TLS configuration. Client certificates are optional, and are verified against the CA when presented.
 pub(super) fn server_config(
     serving: &Serving,
     authority: &Authority,
@@ -38,16 +37,16 @@ pub(super) fn server_config(
         .with_client_cert_verifier(verifier)
         .with_single_cert(serving.chain.clone(), serving.key.clone_key())?;
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    // A piece of an answer, with the heads of its frame and its record.
+    // One TLS record holds one chunk of a response, with its HTTP/2 frame header and the record header.
     config.max_fragment_size = Some(evenkeel_api::PIECE + 32);
-    // State of sessions is in the tickets, with the clients: nothing is kept here per connection that ended.
+    // Session state lives in the clients' tickets, so the server keeps nothing for a closed connection.
     config.ticketer = ticketer;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 1;
     Ok(Arc::new(config))
 }
 
-/// The words of an operator for what rustls says of a certificate.
+/// Returns a readable message for a rustls certificate error.
 pub fn explain(error: &rustls::Error) -> String {
     match error {
         rustls::Error::InvalidCertificate(reason) => match reason {
@@ -58,11 +57,11 @@ pub fn explain(error: &rustls::Error) -> String {
                 "the certificate is not valid yet".into()
             }
             CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-                "the certificate is not signed by the given authority".into()
+                "the certificate is not signed by the configured CA".into()
             }
             other => format!("the certificate is not usable: {other:?}"),
         },
-        rustls::Error::InconsistentKeys(_) => "the key is not the certificate's".into(),
+        rustls::Error::InconsistentKeys(_) => "the key does not match the certificate".into(),
         other => other.to_string(),
     }
 }

@@ -1,9 +1,9 @@
-//! The audit log's file: lines through a bounded queue to a thread that writes them, and rotation by size.
+//! The audit log backend: a bounded queue, a writer thread, and rotation by size.
 //!
-//! 1. Whoever has a line hands it over and goes on. The queue holds [`QUEUE_BYTES`]; when it is full, or the file
-//!    cannot be written, lines are lost: they are counted, and the process serves on. A heartbeat never waits for a disk.
-//! 2. A file that would grow beyond its size becomes FILE.1, FILE.1 becomes FILE.2, and the oldest goes.
-//! 3. What is in the queue when the process ends is written before it does.
+//! 1. A request enqueues its line and never blocks, so a heartbeat never waits for the disk. If the queue ([`QUEUE_BYTES`]) is
+//!    full or the file cannot be written, lines are dropped and counted, and the server keeps running.
+//! 2. A file that would exceed its maximum size becomes FILE.1, FILE.1 becomes FILE.2, and the oldest is deleted.
+//! 3. The queue is flushed before the process exits.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -28,13 +28,13 @@ use prometheus_client::{metrics::counter::Counter, registry::Registry};
 
 use crate::config::audit::{Options, Target};
 
-/// Bytes of lines that wait for the thread, at most.
+/// The maximum total size of the queued lines, in bytes.
 const QUEUE_BYTES: usize = 64 << 20;
-/// Lines that wait, at most.
+/// The maximum number of queued lines.
 const QUEUE_LINES: usize = 1 << 16;
 
-/// Resources whose content is never in the log: those that hold secrets, and those that carry others' objects. The same
-/// that the reference server's own recommended policy names, and Works, in which Secrets travel to members.
+/// The resources whose bodies are never logged. These are the ones in the audit policy that Kubernetes recommends, and Works,
+/// which carry Secrets to members.
 const CONFIDENTIAL: &[(&str, &str)] = &[
     ("", "secrets"),
     ("", "configmaps"),
@@ -42,10 +42,10 @@ const CONFIDENTIAL: &[(&str, &str)] = &[
     ("authentication.k8s.io", "tokenreviews"),
     ("work.karmada.io", "works"),
 ];
-/// Paths that are asked for all the time and tell nothing.
+/// The paths that are not logged, because they are polled constantly.
 const SILENT: &[&str] = &["/healthz", "/livez", "/readyz", "/version", "/openapi"];
 
-/// What the log counts.
+/// The counters of the audit log.
 #[derive(Clone, Default)]
 struct Metrics {
     lines: Counter,
@@ -53,7 +53,7 @@ struct Metrics {
     failed: Counter,
 }
 
-/// The open log.
+/// An open audit log.
 pub struct Log {
     queue: Arc<Queue>,
     thread: Option<JoinHandle<()>>,
@@ -62,7 +62,7 @@ pub struct Log {
 }
 
 struct Queue {
-    /// `None` after the end.
+    /// The sender, or `None` once the log is closed.
     sender: Mutex<Option<SyncSender<Vec<u8>>>>,
     bytes: Arc<AtomicUsize>,
     limit: usize,
@@ -92,7 +92,7 @@ impl Log {
     /// Opens the log.
     ///
     /// # Errors
-    /// The file cannot be opened.
+    /// Fails if the file cannot be opened.
     pub fn open(options: &Options) -> io::Result<Self> {
         let out: Box<dyn Out> = match &options.target {
             Target::Stdout => Box::new(Stdout),
@@ -130,7 +130,7 @@ impl Log {
         })
     }
 
-    /// What the API server has to do with it.
+    /// Returns the audit policy and sink for the API server.
     pub fn audit(&self) -> Audit {
         Audit {
             level: self.level,
@@ -141,7 +141,7 @@ impl Log {
         }
     }
 
-    /// Registers its metrics.
+    /// Registers the audit log's metrics.
     pub fn register(&self, registry: &mut Registry) {
         for (name, help, counter) in [
             (
@@ -151,12 +151,12 @@ impl Log {
             ),
             (
                 "evenkeel_audit_lines_dropped",
-                "Lines lost because the audit log took them too slowly",
+                "Audit log lines dropped because the write queue was full",
                 &self.metrics.dropped,
             ),
             (
                 "evenkeel_audit_lines_failed",
-                "Lines lost because the audit log could not be written",
+                "Audit log lines dropped because the write failed",
                 &self.metrics.failed,
             ),
         ] {
@@ -164,18 +164,18 @@ impl Log {
         }
     }
 
-    /// Writes what waits and closes the log. Blocks.
+    /// Flushes the queue and closes the log. This call blocks.
     pub fn close(&mut self) {
         drop(self.queue.sender.lock().take());
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
-            tracing::error!("the audit log's thread panicked");
+            tracing::error!("the audit log writer panicked");
         }
     }
 }
 
-/// Agents' renewals, and the statuses that they write: with ten thousand of them, some two thousand a second.
+/// Returns whether a request is an agent's Lease renewal or status write. 10,000 agents send about 2,000 of them a second.
 fn is_heartbeat(user: &UserInfo, attributes: &Attributes) -> bool {
     let of_life = match (&*attributes.group, &*attributes.resource) {
         ("coordination.k8s.io", "leases") => true,
@@ -185,7 +185,7 @@ fn is_heartbeat(user: &UserInfo, attributes: &Attributes) -> bool {
     of_life && identity::is_agent(&user.name, &user.groups)
 }
 
-/// Where lines end.
+/// The destination of audit lines.
 trait Out: Send {
     fn put(&mut self, line: &[u8]) -> io::Result<()>;
     fn flush(&mut self) -> io::Result<()>;
@@ -205,7 +205,7 @@ impl Out for Stdout {
     }
 }
 
-/// A file, and those it was rotated to.
+/// A log file with rotation by size.
 struct Files {
     path: PathBuf,
     file: BufWriter<File>,
@@ -250,7 +250,7 @@ impl Files {
     }
 }
 
-/// Opens a file to write behind what is in it; only its owner may read it.
+/// Opens a file for appending, and returns it with its size. A new file gets mode 0600.
 fn append(path: &Path) -> io::Result<(BufWriter<File>, u64)> {
     let file = OpenOptions::new()
         .append(true)
@@ -283,7 +283,7 @@ struct Writer {
     bytes: Arc<AtomicUsize>,
     out: Box<dyn Out>,
     metrics: Metrics,
-    /// The last line could not be written, and that was said.
+    /// Whether the last write failed and the error has been logged.
     failing: bool,
 }
 
@@ -308,7 +308,7 @@ impl Writer {
             Ok(()) => {
                 self.metrics.lines.inc();
                 if std::mem::take(&mut self.failing) {
-                    tracing::info!("the audit log is written again");
+                    tracing::info!("audit log writes recovered");
                 }
             }
             Err(error) => {
@@ -320,7 +320,7 @@ impl Writer {
 
     fn say(&mut self, error: &io::Error) {
         if !std::mem::replace(&mut self.failing, true) {
-            tracing::error!(%error, "the audit log cannot be written: its lines are lost and counted");
+            tracing::error!(%error, "failed to write the audit log; dropping lines until it recovers");
         }
     }
 }
@@ -369,7 +369,7 @@ mod tests {
                 named("log.2", "three\n"),
             ]
         );
-        // Another start goes on behind what is there.
+        // A restart appends to the existing file.
         let mut log = Log::open(&options(1)).unwrap();
         write(&log, &["six", "seven"]);
         log.close();
@@ -397,7 +397,7 @@ mod tests {
         assert_eq!(error.err().unwrap().kind(), io::ErrorKind::NotFound);
     }
 
-    /// Takes lines when it is let.
+    /// An output that accepts one line per message on its channel.
     struct Slow(Receiver<()>);
     impl Out for Slow {
         fn put(&mut self, _: &[u8]) -> io::Result<()> {

@@ -1,4 +1,4 @@
-//! The endpoint that writes a backup while the server serves.
+//! The endpoint that writes a backup of the running server.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -14,11 +14,11 @@ use http::{Method, Response, StatusCode, header, request::Parts};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// Where it is.
+/// The path of the endpoint.
 pub const PATH: &str = "/evenkeel/backup";
 
-/// POST with `{"to": "/absolute/file"}`: the file is written on the server's machine, by the server. For
-/// `system:masters` alone, whatever RBAC says.
+/// Handles a POST of `{"to": "/absolute/file"}` by writing a backup to that file on the server's machine. Only
+/// `system:masters` may use it, regardless of RBAC.
 pub struct BackupRoute {
     store: Store,
 }
@@ -43,7 +43,7 @@ impl BackupRoute {
             return Err(Failure::new(
                 StatusCode::FORBIDDEN,
                 "Forbidden",
-                "a backup holds every Secret: only system:masters may make one",
+                "only system:masters may create a backup, because it holds every Secret",
             ));
         }
         if request.method != Method::POST {
@@ -54,18 +54,18 @@ impl BackupRoute {
             ));
         }
         let order: Order = serde_json::from_slice(body)
-            .map_err(|error| Failure::bad_request(format!("the body is not an order: {error}")))?;
+            .map_err(|error| Failure::bad_request(format!("invalid backup request: {error}")))?;
         if !order.to.is_absolute() {
             return Err(Failure::bad_request("\"to\" is not an absolute path"));
         }
         if order.to.exists() {
             return Err(Failure::bad_request(format!(
-                "{} is there already",
+                "{} already exists",
                 order.to.display()
             )));
         }
         let revision = self.store.backup(&order.to).await.map_err(|error| {
-            Failure::internal(format!("cannot write {}: {error}", order.to.display()))
+            Failure::internal(format!("failed to write {}: {error}", order.to.display()))
         })?;
         tracing::info!(to = %order.to.display(), %revision, user = user.name, "backup written");
         Ok(json!({"to": order.to, "revision": revision.0}))

@@ -1,4 +1,4 @@
-//! What every process runs, and what one does for all that share the store.
+//! Starts the informers that every replica runs, and the controllers that only the leader runs. Handles leader election.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -46,10 +46,10 @@ use crate::{
     pki::Pki,
 };
 
-/// Before another try to lead, after one that failed.
+/// How long a leader that failed to start its controllers waits before it resigns and campaigns again.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// The URL that joining agents are told to dial.
+/// Returns the URL that joining agents connect to.
 fn advertised(settings: &Settings, pki: &Pki) -> String {
     let Some(name) = settings.advertise.first() else {
         return pki.local_server().to_owned();
@@ -64,10 +64,10 @@ fn advertised(settings: &Settings, pki: &Pki) -> String {
     }
 }
 
-/// Everything that controllers are made of.
+/// The dependencies that the controllers are built from.
 #[derive(Clone)]
 pub(super) struct Parts {
-    /// See [`relay::replica_name`].
+    /// The name of this replica, from [`relay::replica_name`].
     pub replica: Arc<str>,
     pub settings: Settings,
     pub server: Arc<Server>,
@@ -83,7 +83,7 @@ pub(super) struct Parts {
     pub figures: Figures,
 }
 
-/// What metrics show of controllers, over all the times that they run.
+/// The controllers' metrics. They are registered once and outlive each leadership term.
 #[derive(Clone)]
 pub(super) struct Figures {
     liveness: LivenessMetrics,
@@ -111,7 +111,7 @@ impl Figures {
         figures.placement.register(registry);
         registry.register(
             "evenkeel_leader",
-            "Whether this process runs the controllers, of all that share its store",
+            "1 if this replica is the leader and runs the controllers, otherwise 0",
             figures.leads.clone(),
         );
         figures
@@ -119,7 +119,7 @@ impl Figures {
 }
 
 impl Parts {
-    /// Starts what every process does.
+    /// Starts the caches, the inventory API and certificate renewal, which every replica runs.
     pub async fn follow(
         &self,
         controllers: &TaskTracker,
@@ -138,7 +138,7 @@ impl Parts {
         Ok(())
     }
 
-    /// Leads whenever nobody else does, until `stop`.
+    /// Runs leader election until `stop` is cancelled, and runs the controllers while this replica is the leader.
     pub async fn take_turns(
         self,
         ready: Arc<Ready>,
@@ -152,7 +152,7 @@ impl Parts {
         while !stop.is_cancelled() {
             let looks_on = stop.child_token();
             match self.propagation(FailoverMetrics::default(), PlacementMetrics::default()) {
-                Err(error) => tracing::error!(%error, "cannot explain placements"),
+                Err(error) => tracing::error!(%error, "failed to start placement explanations"),
                 Ok(propagation) => self
                     .server
                     .runtime(tasks.clone(), looks_on.clone())
@@ -163,20 +163,20 @@ impl Parts {
                 leadership = self.store.campaign(&name) => leadership,
                 () = relay::tell(&self.store, &self.replica, &self.hearing, &self.isolation, self.stopwatch, pace) => return,
             };
-            // It need not tell itself.
+            // The leader relays no heartbeats, so an earlier failure of the relay must not make it reject them.
             self.isolation.set_mute(false);
-            tracing::info!(%name, "leading");
+            tracing::info!(%name, "became the leader");
             let (term, controllers) = (stop.child_token(), TaskTracker::new());
             let fence = leadership.fence().cloned();
             let led = self.clone().lead(fence, &ready, &controllers, &term).await;
             looks_on.cancel();
             if let Err(error) = &led {
-                tracing::error!(%error, "cannot lead");
+                tracing::error!(%error, "failed to start the controllers as leader");
                 tokio::time::sleep(AGAIN).await;
             } else {
                 tokio::select! {
                     () = stop.cancelled() => {}
-                    () = leadership.lost() => tracing::warn!("the leadership is lost: another one takes over"),
+                    () = leadership.lost() => tracing::warn!("the leadership is lost; stopping the controllers"),
                 }
             }
             self.figures.leads.set(0);
@@ -187,7 +187,7 @@ impl Parts {
                 .is_err()
             {
                 tracing::warn!(
-                    "controllers did not finish in time; nothing that they write counts any more"
+                    "controllers did not stop in time; the store rejects their further writes"
                 );
             }
             ready.propagation.lock().take();
@@ -195,7 +195,7 @@ impl Parts {
         }
     }
 
-    /// Starts what one process does for all that share the store.
+    /// Starts the controllers that only the leader runs.
     pub async fn lead(
         mut self,
         leader: Option<Fence>,
@@ -336,7 +336,7 @@ impl Parts {
         Ok(())
     }
 
-    /// What decides on placement, or looks on and explains it.
+    /// Builds the propagation controller and registers its placement explanations. A standby uses it only for explanations.
     fn propagation(
         &self,
         failover: FailoverMetrics,

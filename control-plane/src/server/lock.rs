@@ -1,4 +1,4 @@
-//! One process per data directory.
+//! The file lock that allows only one process per data directory.
 
 use std::{
     fs::{File, TryLockError},
@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Why a data directory could not be taken.
+/// An error in locking a data directory.
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
     #[error("--data-dir: another evenkeel-control-plane is using {path}", path = path.display())]
@@ -15,21 +15,20 @@ pub enum LockError {
     Unusable { path: PathBuf, error: io::Error },
 }
 
-/// Held while a process uses a data directory; the operating system lets go of it when the process ends, however that
-/// happens.
+/// An exclusive lock on a data directory. The operating system releases it when the process exits, even after a crash.
 #[derive(Debug)]
 pub struct DirLock {
     _file: File,
 }
 
 impl DirLock {
-    /// Makes the directory if need be, and takes it.
+    /// Creates the directory if necessary, and locks it.
     pub fn take(dir: &Path) -> Result<Self, LockError> {
         std::fs::create_dir_all(dir).map_err(|error| unusable(dir, error))?;
         Self::take_existing(dir)
     }
 
-    /// Takes a directory that has to be there.
+    /// Locks an existing directory.
     pub fn take_existing(dir: &Path) -> Result<Self, LockError> {
         let file = File::options()
             .create(true)

@@ -1,4 +1,4 @@
-//! Log lines.
+//! Logging setup.
 
 use std::io::IsTerminal;
 
@@ -6,7 +6,7 @@ use tracing_subscriber::{EnvFilter, fmt};
 
 use crate::config::{Settings, SettingsError, flags::LogFormat};
 
-/// Begins to log, to standard error.
+/// Installs the global subscriber, which logs to standard error.
 pub fn init(settings: &Settings) -> Result<(), SettingsError> {
     let filter =
         EnvFilter::try_new(&settings.log_level).map_err(|error| SettingsError::Refused {
@@ -17,7 +17,7 @@ pub fn init(settings: &Settings) -> Result<(), SettingsError> {
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
         .with_ansi(std::io::stderr().is_terminal());
-    // Another one in the same process (in tests) goes on as it is.
+    // If a subscriber is already installed, as in tests, it is kept.
     let _ = match settings.log_format {
         LogFormat::Text => lines.try_init(),
         LogFormat::Json => lines.json().try_init(),

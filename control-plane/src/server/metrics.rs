@@ -1,4 +1,4 @@
-//! The process and its store in numbers, read when they are asked for.
+//! Metrics of the process and the store, collected at each scrape.
 
 use std::time::Duration;
 
@@ -13,11 +13,11 @@ use prometheus_client::{
 use super::open_files;
 use crate::clock::Stopwatch;
 
-/// Registers what is read from the store, the operating system and the build.
+/// Registers the build, store and process metrics.
 pub fn register(registry: &mut Registry, store: Store, stopwatch: Stopwatch) {
     registry.register(
         "evenkeel_build",
-        "The build that runs",
+        "The version of the running control plane",
         Info::new([("version", env!("CARGO_PKG_VERSION"))]),
     );
     registry.register_collector(Box::new(StoreFigures { store }));
@@ -35,79 +35,79 @@ impl Collector for StoreFigures {
         counter(
             &mut encoder,
             "evenkeel_store_writes",
-            "Durable transactions",
+            "Durable transactions committed to the store",
             figures.writes,
         )?;
         counter(
             &mut encoder,
             "evenkeel_store_commits",
-            "Group commits that made them",
+            "Group commits of the store, each a batch of one or more transactions",
             figures.commits,
         )?;
         counter(
             &mut encoder,
             "evenkeel_store_fsyncs",
-            "Times that data was forced to disk",
+            "Calls to fsync on the store file",
             figures.fsyncs,
         )?;
         counter(
             &mut encoder,
             "evenkeel_store_written_bytes",
-            "Bytes handed to the operating system",
+            "Bytes written to the store file",
             figures.written_bytes,
         )?;
         counter(
             &mut encoder,
             "evenkeel_store_volatile_writes",
-            "Renewals held in memory",
+            "Lease renewals written to memory only, until the next checkpoint",
             figures.volatile_writes,
         )?;
         counter(
             &mut encoder,
             "evenkeel_store_checkpointed",
-            "Renewed objects that checkpoints put on disk",
+            "Renewed objects flushed to disk by checkpoints",
             figures.checkpointed,
         )?;
         counter(
             &mut encoder,
             "evenkeel_store_events",
-            "Durable changes that watchers were told",
+            "Durable changes published to watchers",
             figures.events,
         )?;
         gauge(
             &mut encoder,
             "evenkeel_store_pending_writes",
-            "Transactions that wait for the writer",
+            "Transactions queued for the store's writer",
             figures.pending_writes,
         )?;
         counter(
             &mut encoder,
             "evenkeel_store_late_writes",
-            "Writes of this process' controllers that were refused, for another process led by then",
+            "Controller writes rejected because this replica had lost leadership",
             figures.late_writes,
         )?;
         gauge(
             &mut encoder,
             "evenkeel_store_objects",
-            "Objects",
+            "Objects in the store",
             figures.objects as u64,
         )?;
         gauge(
             &mut encoder,
             "evenkeel_store_bytes",
-            "Bytes of all objects",
+            "Total JSON size of the objects in the store, in bytes",
             figures.bytes as u64,
         )?;
         gauge(
             &mut encoder,
             "evenkeel_store_watchers",
-            "Watches of the store",
+            "Open watches on the store",
             figures.watchers as u64,
         )?;
         gauge(
             &mut encoder,
             "evenkeel_store_revision",
-            "The newest revision",
+            "The current revision of the store",
             self.store.revision().0,
         )
     }
@@ -124,19 +124,19 @@ impl Collector for ProcessFigures {
             gauge(
                 &mut encoder,
                 "process_resident_memory_bytes",
-                "Memory that this process has in RAM",
+                "Resident memory size in bytes",
                 bytes,
             )?;
         }
         for (name, help, files) in [
             (
                 "process_open_fds",
-                "Files and connections that are open",
+                "Open file descriptors, including connections",
                 open_files::count(),
             ),
             (
                 "process_max_fds",
-                "How many may be open",
+                "Maximum number of open file descriptors",
                 open_files::limit_now(),
             ),
         ] {
@@ -148,7 +148,7 @@ impl Collector for ProcessFigures {
             let seconds = ConstCounter::new(time.as_secs_f64());
             let metric = encoder.encode_descriptor(
                 "process_cpu_seconds",
-                "CPU time that this process used",
+                "User and system CPU time of this process, in seconds",
                 None,
                 seconds.metric_type(),
             )?;
@@ -157,13 +157,13 @@ impl Collector for ProcessFigures {
         gauge(
             &mut encoder,
             "evenkeel_uptime_seconds",
-            "Time since this process began to serve",
+            "Seconds since the control plane started",
             self.stopwatch.read().as_secs(),
         )
     }
 }
 
-/// What `/proc/self/status` says of the memory in RAM.
+/// Returns the resident memory size from `/proc/self/status`.
 fn resident_bytes() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find(|line| line.starts_with("VmRSS:"))?;
@@ -171,10 +171,10 @@ fn resident_bytes() -> Option<u64> {
     Some(kilobytes * 1024)
 }
 
-/// What `/proc/self/stat` says: ticks of a hundredth of a second, in user and kernel.
+/// Returns the user and system CPU time from `/proc/self/stat`, which counts in ticks of 10 ms.
 fn cpu_time() -> Option<Duration> {
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
-    // The program's name, in parentheses, may hold blanks.
+    // The program name, in parentheses, may contain spaces.
     let (_, fields) = stat.rsplit_once(')')?;
     let mut fields = fields.split_whitespace().skip(11);
     let user = fields.next()?.parse::<u64>().ok()?;

@@ -1,4 +1,4 @@
-//! Putting the parts together, and taking them down again. [`controllers`]: those of a process, and those of one that leads.
+//! Start-up and graceful shutdown of the control plane: wires the store, the PKI, the API server and the controllers.
 
 pub mod audit;
 pub mod backup;
@@ -53,22 +53,22 @@ use crate::{
     pki::{Pki, PkiError, PkiOptions, shared_ca::CommonError},
 };
 
-/// Between failing readiness and closing the door.
+/// The delay between failing readiness and closing the listener at shutdown.
 const LEAVE: Duration = Duration::from_millis(200);
-/// For controllers to finish what is under way.
+/// How long the controllers, and then the audit log, may take to stop.
 const FINISH: Duration = Duration::from_secs(10);
 
-/// Why the control plane did not start, or stopped.
+/// An error that prevents the control plane from starting, or stops it.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     #[error(transparent)]
     Lock(#[from] LockError),
-    #[error("--bind: cannot listen on {address}: {error}")]
+    #[error("--bind: failed to listen on {address}: {error}")]
     Bind {
         address: SocketAddr,
         error: io::Error,
     },
-    #[error("--audit-log: cannot write to {target:?}: {error}")]
+    #[error("--audit-log: failed to open {target:?}: {error}")]
     Audit {
         target: crate::config::audit::Target,
         error: io::Error,
@@ -81,7 +81,7 @@ pub enum ServeError {
     Pki(#[from] PkiError),
     #[error("certificates: {0}")]
     Common(#[from] CommonError),
-    #[error("cannot make what everything else counts on: {}", .0.message)]
+    #[error("failed to create system namespaces, RBAC defaults or signing keys: {}", .0.message)]
     Prerequisites(Box<Failure>),
     #[error("--hosted-ca: {0}")]
     HostedCa(io::Error),
@@ -91,15 +91,15 @@ pub enum ServeError {
     Proxy(#[from] ProxyError),
     #[error("the kind {0} is not served")]
     MissingKind(&'static str),
-    #[error("cannot accept connections: {0}")]
+    #[error("failed to accept connections: {0}")]
     Accept(io::Error),
-    #[error("the store can take no write any more: {0}")]
+    #[error("the store has failed permanently and accepts no writes: {0}")]
     Ended(EngineError),
-    #[error("the store could not be closed: {0}")]
+    #[error("failed to close the store: {0}")]
     Close(#[from] EngineError),
 }
 
-/// A control plane that serves.
+/// A running control plane.
 pub struct ControlPlane {
     server: Arc<Server>,
     store: Store,
@@ -114,7 +114,7 @@ pub struct ControlPlane {
 }
 
 impl ControlPlane {
-    /// Opens everything and begins to serve.
+    /// Opens the store and the key material, starts the controllers, and begins to serve.
     pub async fn start(settings: Settings) -> Result<Self, ServeError> {
         let stopwatch = Stopwatch::start();
         let lock = DirLock::take(&settings.data_dir)?;
@@ -180,7 +180,7 @@ impl ControlPlane {
             audit.as_ref(),
         );
         controllers.spawn(access.follow);
-        // Kinds of definitions are there before anything looks at the objects.
+        // CRDs are loaded first, so that their kinds are registered before any controller reads objects.
         if let Some(definitions) = Definitions::load(&server) {
             controllers.spawn(definitions.run(stop.clone()));
         }
@@ -235,35 +235,35 @@ impl ControlPlane {
         })
     }
 
-    /// Where it listens.
+    /// Returns the address that the server listens on.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Its URL, seen from this machine.
+    /// Returns the server's URL as seen from this machine.
     pub fn url(&self) -> &str {
         self.pki.local_server()
     }
 
-    /// The administrator's kubeconfig.
+    /// Returns the path of the admin kubeconfig.
     pub fn kubeconfig(&self) -> PathBuf {
         self.pki.admin_kubeconfig().to_owned()
     }
 
-    /// The API server, for tests in the same process.
+    /// Returns the API server, for tests in the same process.
     pub fn server(&self) -> &Arc<Server> {
         &self.server
     }
 
-    /// Serves until `order` comes, or until it cannot go on; then takes everything down in order: readiness fails,
-    /// watches end and requests finish, controllers stop, the store is closed.
+    /// Serves until `shutdown` completes or a fatal error occurs. Then shuts down in order: readiness fails, watches end and
+    /// requests finish, the controllers stop, and the store is closed.
     pub async fn run_until(mut self, order: impl Future<Output = ()>) -> Result<(), ServeError> {
         let mut lost = None;
         let ended = tokio::select! {
             () = order => None,
             ended = &mut self.serving => Some(ended),
             why = self.store.ended() => {
-                tracing::error!(%why, "the store can take no write any more: stopping");
+                tracing::error!(%why, "the store has failed permanently; shutting down");
                 lost = Some(why);
                 None
             }
@@ -282,12 +282,12 @@ impl ControlPlane {
             .await
             .is_err()
         {
-            tracing::warn!("controllers did not finish in time");
+            tracing::warn!("controllers did not stop in time");
         }
         if let Some(mut log) = self.audit.take() {
             let written = tokio::task::spawn_blocking(move || log.close());
             if tokio::time::timeout(FINISH, written).await.is_err() {
-                tracing::warn!("the audit log could not be written to its end in time");
+                tracing::warn!("failed to flush the audit log before the shutdown timeout");
             }
         }
         let closed = self.store.close().await;
@@ -303,8 +303,8 @@ impl ControlPlane {
     }
 }
 
-/// Listens with room for the agents of a whole fleet that come at once, as far as the system allows (`net.core.somaxconn`). Who
-/// finds no room is not told so, and tries again after seconds.
+/// Listens with the largest backlog that `net.core.somaxconn` allows, because all agents of a fleet may connect at once. When
+/// the backlog is full, a connection attempt is dropped silently and the client retries only after seconds.
 fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = match address {
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
@@ -315,10 +315,10 @@ fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(u16::MAX.into())
 }
 
-/// What readiness asks for.
+/// The state behind the `controllers` readiness check.
 #[derive(Default)]
 struct Ready {
-    /// Another process may lead: without controllers this one is ready too.
+    /// Whether this replica takes part in leader election, and is therefore also ready as a standby without controllers.
     follows: AtomicBool,
     propagation: parking_lot::Mutex<Option<Arc<Propagation>>>,
 }
@@ -345,7 +345,7 @@ impl Ready {
     }
 }
 
-/// Who the controllers are in managedFields and to admission.
+/// Returns the identity of the controllers, as admission and managedFields see it.
 fn controller_user() -> Arc<UserInfo> {
     Arc::new(UserInfo {
         name: well_known::CONTROL_PLANE_MANAGER.to_owned(),
@@ -356,7 +356,7 @@ fn controller_user() -> Arc<UserInfo> {
 
 #[expect(
     clippy::too_many_arguments,
-    reason = "one place that ties everything together"
+    reason = "the API server is wired in one place"
 )]
 fn server(
     settings: &Settings,
@@ -430,7 +430,7 @@ fn server(
             "staying",
             Arc::new(move || {
                 if leaving.load(Ordering::Acquire) {
-                    Err("the server is about to stop".into())
+                    Err("the server is shutting down".into())
                 } else {
                     Ok(())
                 }
@@ -447,7 +447,7 @@ fn server(
 mod tests {
     use super::*;
 
-    /// Regression: there was room for 128.
+    /// The accept backlog must exceed the usual default of 128, because a whole fleet may connect at once.
     #[tokio::test]
     async fn hundreds_can_connect_before_the_first_is_accepted() {
         let allowed = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap_or_default();

@@ -1,17 +1,17 @@
-//! How many files this process may have open. Each agent and each client is one.
+//! The limit on open files (`RLIMIT_NOFILE`). Each connection of an agent or client uses one file descriptor.
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 
-/// Files that stay free for the rest: the store, the listeners, connections to clouds and members.
+/// The descriptors reserved for the store, the listeners, and connections to clouds and members.
 const OTHERS: u64 = 200;
 
-/// Raises the limit as far as the system allows, and tells how many of `wanted` connections there are files for. Shells and
-/// service managers start programs with a limit of 1,024, for the sake of old ones that use `select`; a fleet is larger.
+/// Raises the soft limit to the hard limit, and returns how many of the `requested` connections it allows. Shells and service
+/// managers default to 1,024 for the sake of old programs that use `select`, which is too few for a fleet.
 pub fn for_connections(wanted: usize) -> usize {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     if let Err(error) = setrlimit(Resource::Nofile, limit) {
-        tracing::warn!(%error, "the limit on open files stays as it is");
+        tracing::warn!(%error, "failed to raise the limit on open files");
     }
     let Some(files) = limit_now() else {
         return wanted;
@@ -21,20 +21,20 @@ pub fn for_connections(wanted: usize) -> usize {
         tracing::info!(
             files,
             connections = affordable,
-            "fewer connections than --max-connections: each takes a file"
+            "--max-connections lowered to fit the limit on open files; raise `ulimit -Hn` or LimitNOFILE to allow more"
         );
     }
     wanted.min(affordable)
 }
 
-/// How many files may be open now. None: any number.
+/// Returns the current soft limit, or `None` if there is no limit.
 pub fn limit_now() -> Option<u64> {
     getrlimit(Resource::Nofile).current
 }
 
-/// How many are open.
+/// Returns the number of open file descriptors.
 pub fn count() -> Option<u64> {
-    // The folder itself is open while it is read.
+    // The directory itself is open while it is read.
     let open = std::fs::read_dir("/proc/self/fd").ok()?.count();
     Some(open as u64 - 1)
 }

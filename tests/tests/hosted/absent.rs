@@ -1,4 +1,4 @@
-//! Configs and clouds that leave out any one field: nothing breaks, and nothing is sent of what a config does not have.
+//! Omits each field in turn from the spec and from the cloud's state. Nothing may panic, and an omitted field is never sent.
 
 use evenkeel_cloud::{aks, eks, gke};
 use evenkeel_hosted::{
@@ -13,7 +13,7 @@ use evenkeel_shared::hosted::{
 };
 use serde_json::{Value, json};
 
-/// A config with a value in every field; another number makes others.
+/// Returns a config with a value in every field. A different `number` gives different values.
 fn whole(fields: &[Field], number: usize) -> Value {
     let members = fields.iter().map(|field| {
         let value = value(field, field.form, number);
@@ -43,7 +43,7 @@ fn value(field: &Field, form: Form, number: usize) -> Value {
     }
 }
 
-/// Every field that can be left out.
+/// Collects the path of every field that can be omitted.
 fn paths(fields: &'static [Field], above: &Path, into: &mut Vec<Path>) {
     for field in fields.iter().filter(|field| field.is_merged()) {
         let path = above.field(field.name);
@@ -70,7 +70,7 @@ fn without(config: &Value, path: &Path) -> Value {
     config
 }
 
-/// Whether a leaf is what was left out, or a part of it.
+/// Returns whether `leaf` is the omitted field or is nested in it.
 fn is_in(leaf: &Path, left_out: &Path) -> bool {
     let mut steps = leaf.0.iter().zip(&left_out.0);
     leaf.0.len() >= left_out.0.len()
@@ -80,7 +80,7 @@ fn is_in(leaf: &Path, left_out: &Path) -> bool {
         })
 }
 
-/// Whether there is a request for an operation.
+/// Returns whether the cloud client can build a request for an operation.
 fn can_be_asked(provider: Provider, upstream: &Value, operation: &Operation) -> bool {
     let pool = json!({"name": "blue"});
     match provider {
@@ -126,8 +126,8 @@ fn merged(provider: Provider, desired: &Value, upstream: &Value, synced: &Value)
     })
 }
 
-/// What Rancher's operators broke over: settings of network policies without a network policy, pools without machines, clusters
-/// without a network plugin or a key.
+/// Covers the input that broke Rancher's operators: network policy settings without a network policy, node pools without
+/// machine settings, and clusters without a network plugin or a key.
 #[test]
 fn what_is_left_out_breaks_nothing_and_is_not_sent() {
     for provider in Provider::ALL {
@@ -157,7 +157,7 @@ fn what_is_left_out_breaks_nothing_and_is_not_sent() {
             ask(&bare, &merged(provider, &config, &bare, &upstream));
             assert!(asked > 0, "{provider:?}: {path}");
             let create = Operation::CreateCluster { config: less };
-            // It may lack what a cluster needs; to say so is enough.
+            // The config may lack a required field, so an error is fine. Only a panic fails the test.
             can_be_asked(provider, &Value::Null, &create);
         }
     }

@@ -1,4 +1,4 @@
-//! The client of AKS over the test cloud: what every operation does, and what is refused.
+//! The AKS client against the fake cloud: the effect of every operation, and the rejected ones.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ fn client(ground: &Ground) -> Client<'_> {
     ground.client(Provider::Aks, &config(Provider::Aks, "c"))
 }
 
-/// With a cluster that has two pools.
+/// Returns a fake cloud with a cluster that has two node pools.
 async fn with_cluster() -> Ground {
     let ground = Ground::new().await;
     let config = config(Provider::Aks, "c");
@@ -153,7 +153,10 @@ async fn every_operation_does_what_it_says() {
         assert_eq!(shown, want, "{title}");
         assert_eq!(seen.activity, Activity::Idle, "{title}");
         let found = run.cloud.find(&operation, "t").await.unwrap();
-        assert!(found != Found::Nothing, "{title}: it is so");
+        assert!(
+            found != Found::Nothing,
+            "{title}: the operation is not found"
+        );
     }
     let gone = run.through(&Operation::DeleteCluster).await;
     assert_eq!(gone, Ok(Progress::Succeeded));
@@ -200,13 +203,13 @@ async fn what_the_cloud_refuses() {
         let error = refused.expect_err(&operation.title());
         assert_eq!(error.class, want, "{} {error}", operation.title());
     }
-    // Decided upon what is not so any more.
+    // An operation that was planned from a stale observation is rejected.
     ground.console("c", None, &[("/tags/new", json!("1"))]);
     let late = run
         .cloud
         .start(&cluster("tags", json!({"u": "2"})), Some(&before), "t")
         .await;
-    assert_eq!(late.expect_err("another etag").class, Class::Stale);
+    assert_eq!(late.expect_err("the etag is stale").class, Class::Stale);
     ground.console("c", None, &[("/tags/new", Value::Null)]);
     let after = run.seen().await.unwrap().upstream;
     assert_eq!(after, before.upstream, "nothing changed");
@@ -218,7 +221,7 @@ async fn operations_exclude_each_other_and_a_lost_answer_is_found() {
     let run = client(&ground);
     ground.fault(json!({"kind": "lost", "method": "PUT", "path": "managedClusters/c"}));
     let ranges = cluster("authorizedIpRanges", json!(["10.0.0.0/8"]));
-    let lost = run.start(&ranges, "t").await.expect_err("no answer");
+    let lost = run.start(&ranges, "t").await.expect_err("no response");
     assert_eq!(lost.class, Class::Unanswered);
     let found = run.cloud.find(&ranges, "t").await.unwrap();
     assert!(matches!(found, Found::Running(_)), "{found:?}");
@@ -233,7 +236,7 @@ async fn operations_exclude_each_other_and_a_lost_answer_is_found() {
 
     ground.fault(json!({"kind": "unheard", "method": "PUT", "path": "agentPools"}));
     let count = blue("count", json!(3));
-    let lost = run.start(&count, "u").await.expect_err("no answer");
+    let lost = run.start(&count, "u").await.expect_err("no response");
     assert_eq!(lost.class, Class::Unanswered);
     assert_eq!(run.cloud.find(&count, "u").await.unwrap(), Found::Nothing);
 
@@ -251,11 +254,11 @@ async fn operations_exclude_each_other_and_a_lost_answer_is_found() {
     );
     assert_eq!(
         seen.upstream["nodePools"][0]["count"], 3,
-        "what it was asked for stays in its document"
+        "AKS keeps the requested value after a failure"
     );
 }
 
-/// Tokens end, by the clock by which they were given; the client gets another one before.
+/// The client renews its access token before the token expires on the fake cloud's clock.
 #[tokio::test]
 async fn a_token_is_renewed_before_its_end() {
     let ground = with_cluster().await;
@@ -267,7 +270,7 @@ async fn a_token_is_renewed_before_its_end() {
     let log = ground.cloud.log();
     assert!(log.iter().all(|one| one.status != 401), "{log:#?}");
     let tokens = log.iter().filter(|one| one.path.ends_with("/token"));
-    // One for the client that made the cluster, and those of this one: after 0 and 80 minutes.
+    // One token for the client that created the cluster, and two for this one, at 0 and 80 minutes.
     assert_eq!(tokens.count(), 3);
     let started = run.start(&cluster("tags", json!({"u": "2"})), "t").await;
     assert!(matches!(started, Ok(Started::Running(_))));

@@ -1,4 +1,4 @@
-//! The test cloud, a clock that the test moves, and clients with good credentials in each of the three clouds.
+//! The fake cloud, a manual clock, and clients with valid credentials for EKS, AKS and GKE.
 
 use std::{collections::BTreeMap, sync::OnceLock, time::Duration};
 
@@ -16,11 +16,11 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Secrets that are to be seen nowhere.
+/// The secret in the credentials, which must never appear in any output.
 pub const MARK: &str = "m4rked-secret";
-/// How long clusters take in the test cloud.
+/// How long a cluster operation takes in the fake cloud.
 pub const CLUSTER: Duration = Duration::from_secs(30);
-/// How long pools take.
+/// How long a node pool operation takes in the fake cloud.
 pub const GROUP: Duration = Duration::from_secs(20);
 
 pub struct Ground {
@@ -36,7 +36,7 @@ impl Ground {
         Self::with_pages_of(100).await
     }
 
-    /// Whoever does not turn the pages of lists sees so many names.
+    /// Starts a fake cloud whose lists return at most `page` items per page.
     pub async fn with_pages_of(page: usize) -> Self {
         let clock = HandClock::new("2026-01-02T03:04:05Z".parse().expect("a time"));
         let cloud = Cloud::new(Settings {
@@ -64,7 +64,7 @@ impl Ground {
         }
     }
 
-    /// The same as it is now, which from now on goes its own way.
+    /// Returns an independent copy of the fake cloud in its current state.
     pub async fn copy(&self) -> Self {
         let clock = HandClock::new(self.clock.now());
         let mut copy = Self::over(self.cloud.copy(clock.shared()), clock).await;
@@ -72,12 +72,12 @@ impl Ground {
         copy
     }
 
-    /// Where it is.
+    /// Returns the URL of the fake cloud.
     pub fn url(&self) -> String {
         self.variables[0].1.clone()
     }
 
-    /// Clients as a new process has them.
+    /// Returns cloud clients with empty caches, as after a restart.
     pub fn clouds(&self) -> Providers {
         static TRUST: OnceLock<Trust> = OnceLock::new();
         let trust = TRUST.get_or_init(|| Trust::new(None).expect("roots"));
@@ -85,7 +85,7 @@ impl Ground {
         Providers::new(trust.clone(), surroundings, self.clock.shared()).expect("clients")
     }
 
-    /// The data of a Secret that a cloud accepts.
+    /// Returns the data of a credential Secret that the fake cloud accepts.
     pub fn credential(&self, provider: Provider) -> BTreeMap<String, Vec<u8>> {
         let key = || {
             let key = self.cloud.google_key("robot@example.com");
@@ -121,12 +121,12 @@ impl Ground {
         Target {
             provider,
             config: config.clone(),
-            // Google's machines are told their tokens: a signature takes longer than all the rest.
+            // GKE uses a token from the fake metadata server, because signing a JWT would dominate the test's run time.
             credential: (provider != Provider::Gke).then(|| self.credential(provider)),
         }
     }
 
-    /// A client for the cluster of a config.
+    /// Returns a client for the cluster that `config` names.
     pub fn client(&self, provider: Provider, config: &Value) -> Client<'_> {
         let client = self.clouds().connect(&self.target(provider, config));
         Client {
@@ -135,7 +135,7 @@ impl Ground {
         }
     }
 
-    /// Somebody makes the cluster of [`config`] in the cloud, with its pools.
+    /// Creates the cluster of [`config`] and its node pools directly in the cloud.
     pub async fn make(&self, provider: Provider) {
         let config = config(provider, "c");
         let client = self.client(provider, &config);
@@ -143,7 +143,7 @@ impl Ground {
         let create = Operation::CreateCluster { config };
         let made = client.through(&create).await;
         assert_eq!(made, Ok(Progress::Succeeded));
-        // Elsewhere they come with the cluster.
+        // AKS and GKE create the node pools together with the cluster.
         let pools = pools.as_array().filter(|_| provider == Provider::Eks);
         for config in pools.into_iter().flatten() {
             let name = config[provider.pool_name_field()].as_str();
@@ -156,7 +156,7 @@ impl Ground {
         }
     }
 
-    /// Somebody's edit in the console.
+    /// Edits a cluster or node pool directly in the cloud, as a user of the cloud's console would.
     pub fn console(&self, cluster: &str, pool: Option<&str>, set: &[(&str, Value)]) {
         let set = set
             .iter()
@@ -169,20 +169,20 @@ impl Ground {
         self.cloud.edit(cluster, &edit).expect("a cluster");
     }
 
-    /// The next requests of a kind go wrong.
+    /// Injects a fault into the next matching requests.
     pub fn fault(&self, fault: Value) {
         let fault = serde_json::from_value(fault);
         self.cloud.fault(fault.expect("a fault"));
     }
 
-    /// Requests that changed something, or were to, with their answers' status. Those for tokens are none.
+    /// Returns the mutating requests as `METHOD path status`, whether or not they succeeded. Token requests are left out.
     pub fn writes(&self) -> Vec<String> {
         let log = self.cloud.log().into_iter();
         let log = log
             .filter(|one| one.method != "GET" && !one.path.ends_with("/token") && one.path != "/");
         log.map(|one| {
             let path = one.path.split('?').next().unwrap_or_default();
-            // What is above the cluster is always the same.
+            // The path above the cluster is always the same, so it is cut off.
             let below = ["/managedClusters", "/locations"]
                 .iter()
                 .find_map(|part| path.split_once(part));
@@ -192,7 +192,7 @@ impl Ground {
         .collect()
     }
 
-    /// The writes that were accepted.
+    /// Returns the mutating requests that succeeded, as `METHOD path`.
     pub fn accepted(&self) -> Vec<String> {
         let writes = self.writes().into_iter();
         writes
@@ -204,7 +204,7 @@ impl Ground {
     }
 }
 
-/// A client of one cluster.
+/// A cloud client for one cluster.
 pub struct Client<'a> {
     ground: &'a Ground,
     pub cloud: Box<dyn provider::Cloud>,
@@ -212,7 +212,10 @@ pub struct Client<'a> {
 
 impl Client<'_> {
     pub async fn seen(&self) -> Option<Observation> {
-        self.cloud.observe().await.expect("it is read")
+        self.cloud
+            .observe()
+            .await
+            .expect("failed to observe the cluster")
     }
 
     pub async fn start(&self, operation: &Operation, token: &str) -> Result<Started, CloudError> {
@@ -220,7 +223,7 @@ impl Client<'_> {
         self.cloud.start(operation, seen.as_ref(), token).await
     }
 
-    /// Sends, and lets the time pass that it takes.
+    /// Starts an operation, advances the clock until it is over, and returns its result.
     pub async fn through(&self, operation: &Operation) -> Result<Progress, CloudError> {
         let token = uuid::Uuid::new_v4().to_string();
         let Started::Running(id) = self.start(operation, &token).await? else {
@@ -229,14 +232,14 @@ impl Client<'_> {
         let progress = self.cloud.poll(operation, &id).await?;
         assert!(
             matches!(progress, Progress::Running(_)),
-            "it takes its time"
+            "the operation finished before the clock advanced"
         );
         self.ground.clock.pass(CLUSTER);
         self.cloud.poll(operation, &id).await
     }
 }
 
-/// A config of a cluster that is to be made, with two pools.
+/// Returns the config of a new cluster with two node pools.
 pub fn config(provider: Provider, name: &str) -> Value {
     match provider {
         Provider::Eks => json!({
@@ -257,7 +260,7 @@ pub fn config(provider: Provider, name: &str) -> Value {
     }
 }
 
-/// A config of a pool.
+/// Returns the config of a node pool.
 pub fn pool(provider: Provider, name: &str) -> Value {
     match provider {
         Provider::Eks => json!({

@@ -1,5 +1,5 @@
-//! The process dies at every step of every operation: before the request, after it, before the answer is stored. The next
-//! one brings it to its end, and the cloud takes it once.
+//! Crashes the controller at every step of every operation: before the request, after it, and before the response is stored.
+//! After the restart the operation must finish, and the cloud must have accepted it exactly once.
 
 use evenkeel_shared::hosted::Provider;
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ use super::{
     lifecycle::{of_pool, there, words},
 };
 
-/// An operation: what is done here, and what the cloud is to be asked for, once each.
+/// A test case: its name, an edit of the spec, and the requests that the cloud must accept once each.
 type Case = (&'static str, Edit, &'static [&'static str]);
 type Edit = fn(&mut Value, Provider);
 
@@ -56,14 +56,14 @@ fn cases(provider: Provider) -> Vec<Case> {
         ("a tag", |config, provider| {
             config[words(provider).tags]["b"] = json!("1");
         }),
-        ("a pool more", |config, provider| {
+        ("add a pool", |config, provider| {
             let pools = config[provider.pools_field()].as_array_mut();
             pools.expect("pools").push(pool(provider, "green"));
         }),
         ("a larger pool", |config, provider| {
             of_pool(config, provider, "blue")[words(provider).size] = json!(7);
         }),
-        ("a pool less", |config, provider| {
+        ("remove a pool", |config, provider| {
             let pools = config[provider.pools_field()].as_array_mut();
             pools.expect("pools").truncate(1);
         }),
@@ -74,7 +74,7 @@ fn cases(provider: Provider) -> Vec<Case> {
         .collect()
 }
 
-/// Dies after so many steps, lives again, and comes to its end; false: it did not die.
+/// Crashes after `steps` steps, restarts, and reconciles until `is_done` holds. Returns whether the crash happened.
 pub async fn dies(desk: &mut Desk<'_>, steps: usize, is_so: impl Fn(&Value) -> bool) -> bool {
     desk.steps = Some(steps);
     let mut died = false;
@@ -85,7 +85,7 @@ pub async fn dies(desk: &mut Desk<'_>, steps: usize, is_so: impl Fn(&Value) -> b
         }
     }
     desk.steps = None;
-    desk.until("it comes to its end", is_so).await;
+    desk.until("the operation finishes", is_so).await;
     died
 }
 
@@ -104,7 +104,7 @@ async fn every_step(provider: Provider) {
             assert_eq!(
                 ground.accepted(),
                 requests,
-                "{provider:?}: {name}, dead after {steps}"
+                "{provider:?}: {name}, crash after {steps}"
             );
             let told = desk
                 .told
@@ -113,20 +113,20 @@ async fn every_step(provider: Provider) {
                 .collect::<Vec<_>>();
             assert!(
                 told.is_empty(),
-                "{provider:?}: {name}, dead after {steps}: {told:?}"
+                "{provider:?}: {name}, crash after {steps}: {told:?}"
             );
             let mut left = desk.config().await;
-            if name == "a pool more" {
-                // What it left out is filled in, or not, as the cloud has it.
+            if name == "add a pool" {
+                // The omitted fields of the new node pool may be filled in from the cloud, so the pools are not compared.
                 left[provider.pools_field()] = wanted[provider.pools_field()].clone();
             }
-            assert_eq!(left, wanted, "{provider:?}: {name}, dead after {steps}");
+            assert_eq!(left, wanted, "{provider:?}: {name}, crash after {steps}");
             if !died {
                 break;
             }
             deaths += 1;
         }
-        assert!(deaths >= 8, "{provider:?}: {name}: only {deaths} deaths");
+        assert!(deaths >= 8, "{provider:?}: {name}: only {deaths} crashes");
     }
 }
 
@@ -145,7 +145,7 @@ async fn every_step_of_every_operation_in_gke() {
     every_step(Provider::Gke).await;
 }
 
-/// The same for the first and the last operation.
+/// Crashes at every step of creating and of deleting a cluster.
 #[tokio::test]
 async fn every_step_of_creation_and_deletion() {
     for provider in Provider::ALL {
@@ -175,7 +175,7 @@ async fn every_step_of_creation_and_deletion() {
             assert_eq!(
                 ground.accepted(),
                 created,
-                "{provider:?}: dead after {steps}"
+                "{provider:?}: crash after {steps}"
             );
             let ground = ground.copy().await;
             let mut desk = desk.copy(&ground).await;
@@ -184,7 +184,7 @@ async fn every_step_of_creation_and_deletion() {
             assert_eq!(
                 ground.accepted(),
                 deleted,
-                "{provider:?}: dead after {steps}"
+                "{provider:?}: crash after {steps}"
             );
             assert_eq!(there(&ground, provider).await, Value::Null);
             if !died {

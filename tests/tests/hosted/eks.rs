@@ -1,4 +1,4 @@
-//! The client of EKS over the test cloud: what it refuses, what it takes its time for, and what goes wrong on demand.
+//! The EKS client against the fake cloud: the effect of every operation, rejections, slow operations and injected faults.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ fn client(ground: &Ground) -> Client<'_> {
     ground.client(Provider::Eks, &config())
 }
 
-/// With a cluster that has two groups.
+/// Returns a fake cloud with a cluster that has two node groups.
 async fn with_cluster() -> Ground {
     let ground = Ground::with_pages_of(1).await;
     let config = json!({"subnets": ["subnet-0a", "subnet-0b"], "serviceRole": "role", "loggingTypes": ["api"], "tags": {"t": "1"}});
@@ -274,7 +274,7 @@ async fn operations_exclude_each_other_and_tokens_repeat() {
         "not yet"
     );
     let Started::Running(id) = first else {
-        panic!("it runs")
+        panic!("the operation must be running")
     };
     assert_eq!(
         run.cloud.find(&logging, "one").await.unwrap(),
@@ -291,7 +291,7 @@ async fn faults_and_what_the_client_makes_of_them() {
     let logging = field("logging", "loggingTypes", json!(["audit"]));
 
     fault(json!({"kind": "lost", "method": "POST", "path": "update-config"}));
-    let lost = run.start(&logging, "t1").await.expect_err("no answer");
+    let lost = run.start(&logging, "t1").await.expect_err("no response");
     assert_eq!(lost.class, Class::Unanswered);
     assert!(matches!(
         run.cloud.find(&logging, "t1").await.unwrap(),
@@ -301,7 +301,7 @@ async fn faults_and_what_the_client_makes_of_them() {
     assert_eq!(run.cloud.find(&logging, "t1").await.unwrap(), Found::Done);
 
     fault(json!({"kind": "unheard", "method": "POST", "path": "/tags/"}));
-    let lost = run.start(&tags, "t2").await.expect_err("no answer");
+    let lost = run.start(&tags, "t2").await.expect_err("no response");
     assert_eq!(lost.class, Class::Unanswered);
     assert_eq!(run.cloud.find(&tags, "t2").await.unwrap(), Found::Nothing);
 
@@ -317,13 +317,13 @@ async fn faults_and_what_the_client_makes_of_them() {
     fault(
         json!({"kind": "refused", "path": "/tags/", "status": 403, "code": "AccessDeniedException", "message": "no"}),
     );
-    let refused = run.start(&tags, "t4").await.expect_err("no right");
+    let refused = run.start(&tags, "t4").await.expect_err("permission denied");
     assert_eq!(refused.class, Class::Forbidden("eks:TagResource".into()));
 
     fault(
         json!({"kind": "refused", "path": "/clusters/c", "times": 1, "status": 503, "code": "ServiceUnavailableException", "message": "down", "seconds": 600}),
     );
-    let down = run.cloud.observe().await.expect_err("down for long");
+    let down = run.cloud.observe().await.expect_err("a long outage");
     assert_eq!(
         (down.class, down.retry_after),
         (Class::Unavailable, Some(Duration::from_mins(10)))

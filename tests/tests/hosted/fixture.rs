@@ -1,5 +1,5 @@
-//! The loop over hosted clusters, pass by pass: a real API server in memory keeps the objects and checks what the loop
-//! writes, and time passes when a pass asks for it.
+//! Runs the hosted cluster reconciler one reconcile at a time. A real in-memory API server stores and validates its writes,
+//! and the clock advances by the delay that each reconcile requests.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,12 +26,12 @@ use uuid::Uuid;
 
 use super::clouds::Ground;
 
-/// Between two passes that nobody asked for.
+/// The refresh interval, used when a reconcile requests no earlier requeue.
 pub const INTERVAL: Duration = Duration::from_mins(5);
-/// Passes within which everything must be settled.
+/// The maximum number of reconciles that a test waits for a condition.
 const PASSES: usize = 60;
 
-/// An API server.
+/// An in-memory API server that serves HostedClusters.
 #[derive(Clone)]
 pub struct Office {
     client: Client,
@@ -60,14 +60,14 @@ impl Office {
         }
     }
 
-    /// Applies an object; `Err`: the server's words.
+    /// Creates an object, or returns the server's error message.
     pub async fn create(&self, object: Value) -> Result<Value, String> {
         let created = self.client.create(&self.kind, None, object).await;
         created.map_err(|failure| failure.message)
     }
 }
 
-/// How many more steps the process takes: requests to the cloud, their answers, and writes.
+/// Counts down the steps until a simulated crash. A step is a cloud request, a cloud response or a write to the API server.
 #[derive(Clone, Default)]
 struct Life {
     steps: Arc<Mutex<Option<usize>>>,
@@ -75,7 +75,7 @@ struct Life {
 }
 
 impl Life {
-    /// Never comes back when there is none left.
+    /// Takes one step. If none is left, signals the crash and never returns.
     async fn step(&self) {
         let is_over = {
             let mut steps = self.steps.lock();
@@ -95,26 +95,26 @@ impl Life {
     }
 }
 
-/// Makes the clients of a pass.
+/// Builds the cloud client for one reconcile.
 pub type Connect<'a> = Box<dyn Fn(&Value) -> Result<Box<dyn Cloud>, CloudError> + 'a>;
 
-/// One hosted cluster.
+/// One HostedCluster under test.
 pub struct Desk<'a> {
     office: Office,
     name: String,
     pub provider: Provider,
     clock: HandClock,
     connect: Connect<'a>,
-    /// Steps until the process dies; `None`: it lives.
+    /// The steps left until the simulated crash, or `None` for no crash.
     pub steps: Option<usize>,
-    /// What was told since the beginning.
+    /// All events recorded so far.
     pub told: Vec<Told>,
-    /// When the last pass wants the next one.
+    /// The requeue delay that the last reconcile requested.
     again: Option<Duration>,
 }
 
 impl<'a> Desk<'a> {
-    /// A new object over the test cloud; each pass has clients of its own, as after a start of the process.
+    /// Creates a HostedCluster backed by the fake cloud. Each reconcile gets new clients, as after a restart.
     pub async fn new(
         office: &Office,
         ground: &'a Ground,
@@ -125,7 +125,7 @@ impl<'a> Desk<'a> {
         Self::with(office, ground, provider, spec).await
     }
 
-    /// The same with a whole spec.
+    /// Creates a HostedCluster from a whole spec.
     pub async fn with(
         office: &Office,
         ground: &'a Ground,
@@ -137,7 +137,7 @@ impl<'a> Desk<'a> {
         Self::over(office, ground.clock.clone(), provider, spec, connect).await
     }
 
-    /// The same over other clients.
+    /// Creates a HostedCluster whose cloud clients come from `connect`.
     pub async fn over(
         office: &Office,
         clock: HandClock,
@@ -161,13 +161,13 @@ impl<'a> Desk<'a> {
         }
     }
 
-    /// The object; null when it is gone.
+    /// Returns the HostedCluster, or null if it has been deleted.
     pub async fn object(&self) -> Value {
         let got = self.office.client.get(&self.office.kind, None, &self.name);
         got.await.unwrap_or_default()
     }
 
-    /// The same object as it is now, over a copy of the ground.
+    /// Returns a copy of the HostedCluster in its current state, backed by another fake cloud.
     pub async fn copy<'b>(&self, ground: &'b Ground) -> Desk<'b> {
         let object = self.object().await;
         let mut copy =
@@ -185,7 +185,7 @@ impl<'a> Desk<'a> {
         copy
     }
 
-    /// Edits the config, as somebody does with `kubectl edit`; `Err`: the server refuses it.
+    /// Edits the provider config as `kubectl edit` would, or returns the server's error message.
     pub async fn try_edit(&mut self, edit: impl FnOnce(&mut Value)) -> Result<(), String> {
         let mut object = self.object().await;
         edit(&mut object["spec"][self.provider.config_field()]);
@@ -200,7 +200,7 @@ impl<'a> Desk<'a> {
         edited.unwrap_or_else(|words| panic!("{words}"));
     }
 
-    /// Changes something beside the config.
+    /// Applies a merge patch to the whole object.
     pub async fn patch(&mut self, patch: &Value) {
         let (client, kind) = (&self.office.client, &self.office.kind);
         let patched = client.patch_merge(kind, None, &self.name, None, patch, "test");
@@ -218,7 +218,7 @@ impl<'a> Desk<'a> {
         self.again = Some(Duration::ZERO);
     }
 
-    /// One pass, when the last one wanted it or the interval is over; false: the process died in it.
+    /// Advances the clock to the next requeue or refresh, and reconciles once. Returns false if the simulated crash happened.
     pub async fn pass(&mut self) -> bool {
         self.clock
             .pass(self.again.take().unwrap_or(INTERVAL).min(INTERVAL));
@@ -265,20 +265,20 @@ impl<'a> Desk<'a> {
         true
     }
 
-    /// Passes until it is so.
+    /// Reconciles until `is_done` holds for the object, and returns the object.
     pub async fn until(&mut self, what: &str, is_so: impl Fn(&Value) -> bool) -> Value {
         for _ in 0..PASSES {
-            assert!(self.pass().await, "{what}: the process died");
+            assert!(self.pass().await, "{what}: unexpected crash");
             let object = self.object().await;
             if is_so(&object) {
                 return object;
             }
         }
         let status = &self.object().await["status"];
-        panic!("{what}: not within {PASSES} passes: {status:#}");
+        panic!("{what}: not within {PASSES} reconciles: {status:#}");
     }
 
-    /// Passes until both sides agree and nothing is left to do.
+    /// Reconciles until the spec and the cloud are in sync.
     pub async fn settle(&mut self, what: &str) -> Value {
         self.until(what, is_settled).await
     }
@@ -297,7 +297,7 @@ pub fn is_settled(object: &Value) -> bool {
         && none("conflicts")
 }
 
-/// A condition; null when there is none of this type.
+/// Returns the condition of this type, or null if there is none.
 pub fn condition(object: &Value, type_: &str) -> Value {
     let conditions = object["status"]["conditions"].as_array();
     let mut conditions = conditions.into_iter().flatten();
@@ -305,14 +305,14 @@ pub fn condition(object: &Value, type_: &str) -> Value {
     found.cloned().unwrap_or_default()
 }
 
-/// Something that ends with the process, at any step.
+/// Wraps a cloud client or a writer, so that the simulated crash can interrupt any of its calls.
 struct Mortal<T> {
     inner: T,
     life: Life,
 }
 
 impl<T> Mortal<T> {
-    /// Two steps: one before, and one before the answer is known.
+    /// Runs a call with two crash points: before the request, and before the response is returned.
     async fn call<A>(&self, call: impl Future<Output = A>) -> A {
         self.life.step().await;
         let answer = call.await;

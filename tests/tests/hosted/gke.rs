@@ -1,4 +1,4 @@
-//! The client of GKE over the test cloud: what every operation does, and what is refused.
+//! The GKE client against the fake cloud: the effect of every operation, and the rejected ones.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ fn client(ground: &Ground) -> Client<'_> {
     ground.client(Provider::Gke, &config(Provider::Gke, "c"))
 }
 
-/// With a cluster that has two pools.
+/// Returns a fake cloud with a cluster that has two node pools.
 async fn with_cluster() -> Ground {
     let ground = Ground::new().await;
     let config = config(Provider::Gke, "c");
@@ -247,12 +247,12 @@ async fn what_the_cloud_refuses() {
         let error = refused.expect_err(&operation.title());
         assert_eq!(error.class, want, "{} {error}", operation.title());
     }
-    // Decided upon what is not so any more: an etag, and a fingerprint.
+    // Operations that were planned from a stale observation are rejected, by the etag and by the label fingerprint.
     ground.console("c", None, &[("/resourceLabels/new", json!("1"))]);
     for operation in [&version("1.34"), &labels] {
         let late = run.cloud.start(operation, Some(&before), "t").await;
         assert_eq!(
-            late.expect_err("it is old").class,
+            late.expect_err("the observation is stale").class,
             Class::Stale,
             "{operation:?}"
         );
@@ -271,7 +271,7 @@ async fn operations_exclude_each_other_and_a_lost_answer_is_found() {
         name: "green".into(),
         config: pool(Provider::Gke, "green"),
     };
-    let lost = run.start(&create, "t").await.expect_err("no answer");
+    let lost = run.start(&create, "t").await.expect_err("no response");
     assert_eq!(lost.class, Class::Unanswered);
     let found = run.cloud.find(&create, "t").await.unwrap();
     assert!(matches!(found, Found::Running(_)), "{found:?}");
@@ -293,7 +293,7 @@ async fn operations_exclude_each_other_and_a_lost_answer_is_found() {
     );
 }
 
-/// A key that Google did not give out, and one whose secret half is another's.
+/// A service account key whose private key belongs to another account is rejected as a credential error.
 #[tokio::test]
 async fn a_wrong_key_is_told_and_does_not_show() {
     const FIELD: &str = "googlecredentialConfig-authEncodedJson";

@@ -1,4 +1,4 @@
-//! Clusters that others made, or made otherwise than most: more of what users of other managers suffered from.
+//! Imported and unusual clusters, and operations that fail in the cloud. Several cases come from other tools' issues.
 
 use evenkeel_shared::hosted::Provider;
 use serde_json::{Value, json};
@@ -9,7 +9,7 @@ use super::{
     lifecycle::{of_pool, there, words},
 };
 
-/// rancher#37681: a cluster with routes of its own can be edited: what only its creation can say is not said again.
+/// rancher#37681: a cluster with user-defined routing can be edited, because updates omit the create-only fields.
 #[tokio::test]
 async fn what_cannot_change_is_left_out_of_edits() {
     let provider = Provider::Aks;
@@ -37,7 +37,7 @@ async fn what_cannot_change_is_left_out_of_edits() {
     assert_eq!(cloud["outboundType"], "userDefinedRouting");
 }
 
-/// provider-aws#1703, #1601: the versions that a new cluster's groups came with are no wish of anybody, and keep no upgrade back.
+/// provider-aws#1703, #1601: node pool versions that the cloud defaulted are not desired state, and must not block an upgrade.
 #[tokio::test]
 async fn what_was_filled_in_blocks_no_upgrade() {
     for provider in Provider::ALL {
@@ -54,7 +54,7 @@ async fn what_was_filled_in_blocks_no_upgrade() {
         desk.settle("upgraded").await;
         desk.edit(|config| of_pool(config, provider, "blue")[version] = json!("1.34"))
             .await;
-        desk.settle("its group too").await;
+        desk.settle("the node pool is upgraded").await;
         let mut cloud = there(&ground, provider).await;
         for (what, version) in [
             ("cluster", cloud["kubernetesVersion"].clone()),
@@ -72,7 +72,7 @@ async fn what_was_filled_in_blocks_no_upgrade() {
     }
 }
 
-/// The image of a group changes although nobody says its version.
+/// A node pool's image type can change although the spec sets no version for the pool.
 #[tokio::test]
 async fn an_image_changes_without_a_version() {
     let provider = Provider::Gke;
@@ -90,7 +90,7 @@ async fn an_image_changes_without_a_version() {
     assert_eq!(blue["config"]["imageType"], "UBUNTU_CONTAINERD");
 }
 
-/// Regression: clouds change what only creation can say all the same, and the server refused to take that over, once, with a warning.
+/// Clouds do change create-only fields. The API server must accept the adopted value in the spec, and no warning is recorded.
 #[tokio::test]
 async fn what_the_cloud_changes_is_taken_over_whatever_it_is() {
     for (provider, pool, at, field) in [
@@ -116,7 +116,7 @@ async fn what_the_cloud_changes_is_taken_over_whatever_it_is() {
         let ground = Ground::new().await;
         let mut config = config(provider, "c");
         if provider == Provider::Eks {
-            // An empty list would leave them to the cloud, and stay as it is written.
+            // An empty list would leave the field to the cloud, and would not be updated.
             config["securityGroups"] = json!(["sg-1"]);
         }
         let mut desk = Desk::new(&Office::new(), &ground, provider, config).await;
@@ -126,17 +126,17 @@ async fn what_the_cloud_changes_is_taken_over_whatever_it_is() {
             _ => json!("another"),
         };
         ground.console("c", pool, &[(at, value.clone())]);
-        desk.until("it is seen", |object| {
+        desk.until("the change is observed", |object| {
             object["spec"][provider.config_field()].pointer(field) == Some(&value)
         })
         .await;
-        desk.settle("taken over").await;
+        desk.settle("adopted").await;
         let warnings = desk.told.iter().filter(|told| told.warning);
         assert_eq!(warnings.count(), 0, "{provider:?}: {:?}", desk.told);
     }
 }
 
-/// Regression: a cluster or pool that AKS could not make, for want of a quota perhaps, stayed as it was after there was one.
+/// A cluster or node pool whose creation failed in AKS, for example on a quota, must be retried until it succeeds.
 #[tokio::test]
 async fn what_could_not_be_made_is_made_after_all() {
     let provider = Provider::Aks;
@@ -148,24 +148,24 @@ async fn what_could_not_be_made_is_made_after_all() {
         let message = condition(object, "Synced")["message"].to_string();
         message.contains("no cores")
     };
-    // The first request finds no resource group.
+    // The first request fails anyway, because the resource group does not exist yet.
     fails("managedClusters/c", 2);
     let mut desk = Desk::new(&Office::new(), &ground, provider, config(provider, "c")).await;
-    desk.until("it is told", is_told).await;
-    desk.settle("the cluster is made").await;
+    desk.until("the failure is reported", is_told).await;
+    desk.settle("the cluster is created").await;
     fails("agentPools/green", 1);
     desk.edit(|config| {
         let pools = config["nodePools"].as_array_mut().expect("pools");
         pools.push(pool(provider, "green"));
     })
     .await;
-    desk.until("it is told", is_told).await;
-    desk.settle("the pool is made").await;
+    desk.until("the failure is reported", is_told).await;
+    desk.settle("the pool is created").await;
     let mut cloud = there(&ground, provider).await;
     assert_eq!(of_pool(&mut cloud, provider, "green")["count"], 1);
 }
 
-/// Regression: an add-on that could not be made was in the way of every other attempt, and nobody was told.
+/// An add-on whose creation failed must be reported, and must not block the next attempt.
 #[tokio::test]
 async fn an_addon_that_failed_is_made_again() {
     let provider = Provider::Eks;
@@ -175,16 +175,16 @@ async fn an_addon_that_failed_is_made_again() {
     ground.fault(json!({"kind": "fails", "method": "POST", "path": "/addons", "code": "ConfigurationConflict", "message": "it is there"}));
     desk.edit(|config| config["ebsCSIDriver"] = json!(true))
         .await;
-    desk.until("it is told", |object| {
+    desk.until("the failure is reported", |object| {
         let message = condition(object, "Synced")["message"].to_string();
         message.contains("ebsCSIDriver") && message.contains("ConfigurationConflict: it is there")
     })
     .await;
-    desk.settle("made again").await;
+    desk.settle("recreated").await;
     assert_eq!(there(&ground, provider).await["ebsCSIDriver"], true);
 }
 
-/// eks-operator#301: a cluster without groups is a cluster: its nodes may be managed by themselves. It stays so, and is edited.
+/// eks-operator#301: a cluster without node groups is valid, because its nodes may be self-managed. It syncs and can be edited.
 #[tokio::test]
 async fn no_group_is_no_fault() {
     let provider = Provider::Eks;

@@ -1,4 +1,4 @@
-//! What machines a node group of EKS has: fields of the config, versions of a launch template in the cloud.
+//! The launch template settings of EKS node groups. They are fields in the spec, and launch template versions in the cloud.
 
 use evenkeel_hosted::{operation::Operation, provider::Clouds};
 use evenkeel_shared::hosted::Provider;
@@ -15,7 +15,7 @@ const EKS: Provider = Provider::Eks;
 const OURS: &str = "evenkeel-managed-lt-c";
 const SCRIPT: &str = "MIME-Version: 1.0\nContent-Type: multipart/mixed; boundary=\"b\"\n\n--b--\n";
 
-/// A cluster whose group `blue` says what machines it wants, and whose group `red` does not.
+/// Returns a config in which the node group `blue` has launch template settings and `red` has none.
 fn wanted() -> Value {
     let mut config = config(EKS, "c");
     let blue = of_pool(&mut config, EKS, "blue");
@@ -25,10 +25,10 @@ fn wanted() -> Value {
     config
 }
 
-/// What is told of a change that the cloud refuses.
+/// Reconciles until the cloud rejects a change, and returns the message of the Synced condition.
 async fn refusal(desk: &mut Desk<'_>) -> String {
     let object = desk
-        .until("it is told", |object| {
+        .until("the rejection is reported", |object| {
             condition(object, "Synced")["reason"] == "PushFailed"
         })
         .await;
@@ -42,21 +42,21 @@ async fn made<'a>(ground: &'a Ground, office: &Office) -> Desk<'a> {
     desk
 }
 
-/// Requests about launch templates, with how many there were of each.
+/// Returns the action of each launch template request so far.
 fn asked(ground: &Ground) -> Vec<String> {
     let log = ground.cloud.log().into_iter().map(|one| one.action);
     log.filter(|action| action.contains("LaunchTemplate"))
         .collect()
 }
 
-/// The numbers of a template's versions.
+/// Returns the version numbers of a launch template.
 fn versions(ground: &Ground, name: &str) -> Vec<String> {
     let versions = ground.cloud.template(name);
     let versions = versions.as_object().into_iter().flatten();
     versions.map(|(number, _)| number.clone()).collect()
 }
 
-/// Which version a group has.
+/// Returns the launch template version that a node group uses.
 fn version_of(ground: &Ground, group: &str) -> Value {
     let state = ground.cloud.state("c").expect("the cluster");
     state["nodegroups"][group]["launchTemplate"]["version"].clone()
@@ -66,7 +66,11 @@ fn version_of(ground: &Ground, group: &str) -> Value {
 async fn machines_are_changed_from_both_sides() {
     let (ground, office) = (Ground::new().await, Office::new());
     let mut desk = made(&ground, &office).await;
-    assert_eq!(versions(&ground, OURS), ["1", "2"], "one for one group");
+    assert_eq!(
+        versions(&ground, OURS),
+        ["1", "2"],
+        "one version is added for one group"
+    );
     assert_eq!(version_of(&ground, "red"), Value::Null);
     let mut cloud = there(&ground, EKS).await;
     let blue = of_pool(&mut cloud, EKS, "blue");
@@ -76,9 +80,9 @@ async fn machines_are_changed_from_both_sides() {
         &blue["userData"],
     );
     let want = (&json!({}), &json!(50), &json!(""));
-    assert_eq!(shown, want, "fields, and no template of one's own");
+    assert_eq!(shown, want, "a managed template appears as fields");
 
-    // All that may change, in one go.
+    // Several settings change in one edit.
     desk.edit(|config| {
         let blue = of_pool(config, EKS, "blue");
         blue["diskSize"] = json!(60);
@@ -87,9 +91,9 @@ async fn machines_are_changed_from_both_sides() {
         blue["resourceTags"] = json!({"b": "2"});
     })
     .await;
-    desk.settle("changed here").await;
+    desk.settle("spec edit pushed").await;
     assert_eq!(version_of(&ground, "blue"), "3");
-    assert_eq!(versions(&ground, OURS), ["1", "3"], "the other one is gone");
+    assert_eq!(versions(&ground, OURS), ["1", "3"], "version 2 is deleted");
     let data = ground.cloud.template(OURS)["3"].clone();
     let tag = "TagSpecification.1.Tag.1.Key";
     let told = (
@@ -99,7 +103,7 @@ async fn machines_are_changed_from_both_sides() {
     );
     assert_eq!(told, (&json!("m5.large"), &json!("60"), &json!("b")));
 
-    // Somebody makes a version in the console and moves the group to it: that is taken over, with what is not modelled.
+    // A console user creates a version and moves the group to it. It is adopted, and its unmodelled settings are preserved.
     let edit = [
         ("InstanceType", "m6i.large"),
         ("MetadataOptions.HttpTokens", "required"),
@@ -111,17 +115,17 @@ async fn machines_are_changed_from_both_sides() {
         &[("/launchTemplate/version", json!(version))],
     );
     let sent = ground.accepted().len();
-    desk.settle("changed there").await;
+    desk.settle("cloud edit adopted").await;
     let mut here = desk.config().await;
     let blue = of_pool(&mut here, EKS, "blue");
     assert_eq!(
         (&blue["instanceType"], &blue["diskSize"]),
         (&json!("m6i.large"), &json!(60))
     );
-    assert_eq!(ground.accepted().len(), sent, "nothing is sent for that");
+    assert_eq!(ground.accepted().len(), sent, "adoption sends nothing");
     desk.edit(|config| of_pool(config, EKS, "blue")["diskSize"] = json!(70))
         .await;
-    desk.settle("changed here again").await;
+    desk.settle("second spec edit pushed").await;
     let data = ground.cloud.template(OURS)["5"].clone();
     let told = (&data["InstanceType"], &data["MetadataOptions.HttpTokens"]);
     assert_eq!(told, (&json!("m6i.large"), &json!("required")));
@@ -132,7 +136,7 @@ async fn machines_are_changed_from_both_sides() {
     assert_eq!(
         ground.cloud.template(OURS),
         Value::Null,
-        "it goes with the cluster"
+        "the template is deleted with the cluster"
     );
 }
 
@@ -161,7 +165,7 @@ async fn versions_are_read_once() {
     assert_eq!(asked(&ground), ["DescribeLaunchTemplateVersions"; 2]);
 }
 
-/// Without the right to read it the rest is seen, and nothing is taken for changed.
+/// Without permission to read the launch template, the other fields still sync and no false drift appears.
 #[tokio::test]
 async fn a_template_that_cannot_be_read() {
     let (ground, office) = (Ground::new().await, Office::new());
@@ -215,7 +219,7 @@ async fn somebody_elses_template_is_never_changed() {
     assert_eq!(versions(&ground, "theirs"), ["1"]);
 }
 
-/// A cluster that Rancher made: its groups stay with Rancher's template, of which nothing is deleted.
+/// The node groups of a cluster that Rancher created keep Rancher's launch template, and Rancher's versions are never deleted.
 #[tokio::test]
 async fn ranchers_template_is_gone_on_with() {
     let rancher = "rancher-managed-lt-c";
@@ -239,7 +243,7 @@ async fn ranchers_template_is_gone_on_with() {
         config: of_pool(&mut theirs, EKS, "blue").clone(),
     };
     for create in [Operation::CreateCluster { config: theirs }, group] {
-        console.through(&create).await.expect("it is made");
+        console.through(&create).await.expect("created");
     }
 
     let mut imported = json!({"displayName": "c", "region": "eu-west-1", "imported": true});
@@ -262,13 +266,13 @@ async fn ranchers_template_is_gone_on_with() {
     desk.edit(|config| config["nodeGroups"][0]["diskSize"] = json!(40))
         .await;
     desk.settle("a still larger disk").await;
-    assert_eq!(versions(&ground, rancher), ["1", "2", "4"], "ours goes");
+    assert_eq!(versions(&ground, rancher), ["1", "2", "4"], "3 is deleted");
     desk.delete().await;
-    desk.until("forgotten", Value::is_null).await;
+    desk.until("deleted", Value::is_null).await;
     assert_eq!(versions(&ground, rancher), ["1", "2", "4"]);
 }
 
-/// A group behind its control plane stays there when its machines change, and a disk has the name that its image gives it.
+/// New launch template settings do not upgrade a group that lags its control plane. The root device name comes from the image.
 #[tokio::test]
 async fn nothing_else_happens_to_the_group() {
     let (ground, office) = (Ground::new().await, Office::new());
@@ -294,7 +298,7 @@ async fn nothing_else_happens_to_the_group() {
     assert_eq!(data["BlockDeviceMapping.1.DeviceName"], "/dev/sda1");
 }
 
-/// What the cloud refuses leaves no versions, and what gets lost on the way is done once.
+/// A rejected change leaves no launch template version behind, and a lost request or response takes effect exactly once.
 #[tokio::test]
 async fn refusals_and_losses_leave_nothing_behind() {
     let office = Office::new();
@@ -307,7 +311,7 @@ async fn refusals_and_losses_leave_nothing_behind() {
     assert_eq!(versions(&ground, OURS), ["1", "2"]);
     desk.edit(|config| of_pool(config, EKS, "blue")["userData"] = json!(""))
         .await;
-    desk.settle("taken back").await;
+    desk.settle("reverted").await;
 
     let cases: [(&str, Edit, &str, usize); 4] = [
         ("CreateLaunchTemplateVersion", larger_disk, "blue", 2),
@@ -351,7 +355,7 @@ fn one_less(config: &mut Value) {
     drop(groups.expect("groups").remove(0));
 }
 
-/// The process dies at every step of what is done with the template.
+/// Crashes the controller at every step of each launch template operation.
 #[tokio::test]
 async fn every_step() {
     let (ground, office) = (Ground::new().await, Office::new());
@@ -368,7 +372,7 @@ async fn every_step() {
             let mut desk = desk.copy(&ground).await;
             desk.edit(edit).await;
             let died = dies(&mut desk, steps, is_settled).await;
-            let case = format!("{request}, dead after {steps}");
+            let case = format!("{request}, crash after {steps}");
             assert_eq!(ground.accepted(), [request.as_str()], "{case}");
             assert_eq!(versions(&ground, OURS).len(), left, "{case}");
             if !died {

@@ -1,4 +1,4 @@
-//! A hosted cluster from its creation to its end, in each of the clouds.
+//! The lifecycle of a hosted cluster from creation to deletion, in each cloud.
 
 use evenkeel_hosted::operation::Operation;
 use evenkeel_shared::hosted::Provider;
@@ -9,15 +9,15 @@ use super::{
     fixture::{Desk, Office, condition, is_settled},
 };
 
-/// The names of what all clouds have.
+/// One provider's names for the fields that all clouds have.
 pub struct Words {
-    /// Tags or labels in the config, and where they are in the cloud's document.
+    /// The field for tags or labels in the config, followed by its path in the cloud's document.
     pub tags: &'static str,
     tags_there: &'static str,
-    /// A pool's size.
+    /// The field for a node pool's size.
     pub size: &'static str,
     size_there: &'static str,
-    /// A pool's version.
+    /// The field for a node pool's version.
     pub version: &'static str,
     /// The requests of an upgrade of control plane and pools, in order.
     upgrade: [&'static str; 3],
@@ -61,19 +61,19 @@ pub const fn words(provider: Provider) -> Words {
 }
 
 impl Words {
-    /// Somebody sets a tag in the console.
+    /// Sets a tag in the cloud's console.
     pub fn tag_there(&self, ground: &Ground, key: &str, value: &str) {
         let at = format!("{}/{key}", self.tags_there);
         ground.console("c", None, &[(&at, json!(value))]);
     }
 
-    /// Somebody resizes a pool in the console.
+    /// Resizes a node pool in the cloud's console.
     pub fn size_there(&self, ground: &Ground, pool: &str, size: i64) {
         ground.console("c", Some(pool), &[(self.size_there, json!(size))]);
     }
 }
 
-/// A pool of a config.
+/// Returns the named node pool of a config.
 pub fn of_pool<'a>(config: &'a mut Value, provider: Provider, name: &str) -> &'a mut Value {
     let pools = config[provider.pools_field()].as_array_mut();
     let mut pools = pools.expect("pools").iter_mut();
@@ -81,14 +81,14 @@ pub fn of_pool<'a>(config: &'a mut Value, provider: Provider, name: &str) -> &'a
     pool.expect("the pool")
 }
 
-/// The cluster as its cloud has it.
+/// Returns the cluster's state in the cloud, or null if it does not exist.
 pub async fn there(ground: &Ground, provider: Provider) -> Value {
     let client = ground.client(provider, &config(provider, "c"));
     let seen = client.seen().await.map(|seen| seen.upstream);
     seen.unwrap_or_default()
 }
 
-/// gke-operator#190 (sizes that a script sets in the cloud stay), rancher#40983, upjet-aws#676 (an upgrade of all in one go).
+/// Also covers gke-operator#190 (sizes set in the cloud persist), rancher#40983 and upjet-aws#676 (upgrading all in one edit).
 async fn live(provider: Provider) {
     let words = words(provider);
     let (ground, office) = (Ground::new().await, Office::new());
@@ -104,12 +104,12 @@ async fn live(provider: Provider) {
         assert_eq!(
             is_managed,
             !shown[field.name].is_null(),
-            "{} is as the cloud has it",
+            "{} is in the spec if the cloud reports it",
             field.name
         );
     }
 
-    // Edited there: taken over here.
+    // An edit in the cloud is adopted into the spec.
     words.tag_there(&ground, "console", "yes");
     words.size_there(&ground, "blue", 4);
     let sent = ground.writes().len();
@@ -117,9 +117,9 @@ async fn live(provider: Provider) {
     let mut here = object["spec"][provider.config_field()].clone();
     assert_eq!(here[words.tags], json!({"a": "1", "console": "yes"}));
     assert_eq!(of_pool(&mut here, provider, "blue")[words.size], 4);
-    assert_eq!(ground.writes().len(), sent, "nothing is sent for that");
+    assert_eq!(ground.writes().len(), sent, "adoption sends nothing");
 
-    // Edited here: done there, and nothing else is touched.
+    // An edit of the spec is pushed to the cloud, and nothing else changes.
     desk.edit(|config| {
         config[words.tags]["ours"] = json!("1");
         of_pool(config, provider, "blue")[words.size] = json!(5);
@@ -137,7 +137,7 @@ async fn live(provider: Provider) {
     conflict(&mut desk, &ground, &words).await;
     pools(&mut desk, &ground).await;
 
-    // Control plane and pools in one go: the control plane first, and the pools when it is there.
+    // One edit upgrades everything: first the control plane, then the node pools.
     let sent = ground.accepted().len();
     desk.edit(|config| {
         config["kubernetesVersion"] = json!("1.34");
@@ -163,13 +163,13 @@ async fn live(provider: Provider) {
 
     desk.delete().await;
     let deleting = desk
-        .until("it is deleted", |object| {
+        .until("deletion begins", |object| {
             object["status"]["phase"] == "Deleting"
         })
         .await;
     assert!(
         deleting["metadata"]["finalizers"][0].is_string(),
-        "held until the cloud has none"
+        "the finalizer stays until the cloud cluster is deleted"
     );
     desk.until("gone", Value::is_null).await;
     assert_eq!(there(&ground, provider).await, Value::Null);
@@ -191,7 +191,7 @@ async fn conflict(desk: &mut Desk<'_>, ground: &Ground, words: &Words) {
             && object["status"]["phase"] == "Active"
     };
     let object = desk
-        .until("the conflict is held, the rest goes on", is_held)
+        .until("only the conflict is left unsynced", is_held)
         .await;
     let want = json!([{
         "path": format!("{}[a]", words.tags), "desired": "ours", "upstream": "theirs", "synced": "1",
@@ -205,12 +205,12 @@ async fn conflict(desk: &mut Desk<'_>, ground: &Ground, words: &Words) {
     );
     assert_eq!(desk.config().await[words.tags]["a"], "ours");
     let told = desk.told.iter().filter(|told| told.reason == "Conflict");
-    assert_eq!(told.count(), 1, "it is told once");
+    assert_eq!(told.count(), 1, "one event per conflict");
 
-    // Somebody decides.
+    // The user resolves the conflict.
     desk.patch(&json!({"spec": {"conflictPolicy": "PreferDesired"}}))
         .await;
-    desk.settle("decided").await;
+    desk.settle("resolved").await;
     assert_eq!(there(ground, provider).await[words.tags]["a"], "ours");
     desk.patch(&json!({"spec": {"conflictPolicy": null}})).await;
 }
@@ -232,30 +232,30 @@ async fn pools(desk: &mut Desk<'_>, ground: &Ground) {
         names.sort();
         names
     };
-    // One more here, and one that somebody makes there.
+    // One node pool is added in the spec, and another in the console.
     desk.edit(|config| {
         let pools = config[provider.pools_field()].as_array_mut();
         pools.expect("pools").push(pool(provider, "ours"));
     })
     .await;
-    desk.settle("a pool more").await;
+    desk.settle("a pool is added").await;
     let create = Operation::CreatePool {
         name: "theirs".into(),
         config: pool(provider, "theirs"),
     };
     let console = ground.client(provider, &config(provider, "c"));
-    console.through(&create).await.expect("it is made");
-    desk.settle("a pool of the console's").await;
+    console.through(&create).await.expect("created");
+    desk.settle("the console's pool is adopted").await;
     let all = ["blue", "ours", "red", "theirs"];
     assert_eq!(names(&desk.config().await), all);
     assert_eq!(names(&there(ground, provider).await), all);
-    // Whoever made them: they go as well as they came.
+    // Both can be deleted through the spec, wherever they were created.
     desk.edit(|config| {
         let pools = config[provider.pools_field()].as_array_mut();
         pools.expect("pools").truncate(2);
     })
     .await;
-    desk.settle("two pools less").await;
+    desk.settle("two pools are removed").await;
     assert_eq!(names(&there(ground, provider).await), ["blue", "red"]);
 }
 
@@ -274,7 +274,7 @@ async fn in_gke() {
     live(Provider::Gke).await;
 }
 
-/// An imported cluster: what nobody set is nobody's business (KCC#142), one leaf alone can be managed, and it is never deleted.
+/// An imported cluster's unset fields stay unmanaged (KCC#142), a single field can be managed, and the cluster is never deleted.
 #[tokio::test]
 async fn imported_ones_are_only_forgotten() {
     for provider in Provider::ALL {
@@ -304,12 +304,12 @@ async fn imported_ones_are_only_forgotten() {
         );
         assert_eq!(object["status"]["managedFields"], Value::Null);
         let shown = &object["status"]["effectiveSpec"];
-        assert_eq!(shown[words.tags], json!({"a": "1"}), "and all is shown");
+        assert_eq!(shown[words.tags], json!({"a": "1"}), "the status shows it");
 
         let one = json!([{provider.pool_name_field(): "blue", words.size: 4}]);
         desk.edit(|config| config[provider.pools_field()] = one.clone())
             .await;
-        desk.settle("one leaf").await;
+        desk.settle("one field").await;
         let mut after = there(&ground, provider).await;
         assert_eq!(ground.writes().len(), sent + 1, "{:#?}", ground.writes());
         assert_eq!(of_pool(&mut after, provider, "blue")[words.size], 4);
@@ -319,10 +319,10 @@ async fn imported_ones_are_only_forgotten() {
         assert_eq!(after, before, "{provider:?}: nothing else changed");
 
         desk.delete().await;
-        desk.until("forgotten", Value::is_null).await;
+        desk.until("deleted", Value::is_null).await;
         assert!(
             ground.cloud.state("c").is_some(),
-            "{provider:?}: it is there"
+            "{provider:?}: the cloud cluster must remain"
         );
         assert_eq!(ground.writes().len(), sent + 1);
     }
@@ -339,10 +339,10 @@ async fn a_retained_one_stays() {
         assert!(is_settled(&object));
         let sent = ground.writes().len();
         desk.delete().await;
-        desk.until("forgotten", Value::is_null).await;
+        desk.until("deleted", Value::is_null).await;
         assert!(
             ground.cloud.state("c").is_some(),
-            "{provider:?}: it is there"
+            "{provider:?}: the cloud cluster must remain"
         );
         assert_eq!(ground.writes().len(), sent);
     }

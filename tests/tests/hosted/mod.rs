@@ -1,6 +1,6 @@
-//! Hosted clusters over the test cloud: the real clients and the real loop, with a clock that the tests move.
+//! Tests of hosted clusters against the fake cloud, with the real clients, the real reconciler and a manual clock.
 //!
-//! `moto` runs the same loop over an emulator that others wrote.
+//! `moto` runs the same reconciler against a third-party AWS emulator.
 
 mod absent;
 mod aks;

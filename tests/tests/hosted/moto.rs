@@ -1,6 +1,6 @@
-//! The loop and the client of EKS over moto, an emulator that others wrote: so that not both sides come from one hand.
+//! The reconciler and the EKS client against moto, a third-party AWS emulator that does not share our assumptions.
 //!
-//! `tests/run.sh moto` installs it and says where it is.
+//! `tests/run.sh moto` installs it and sets `EVENKEEL_MOTO_SERVER`.
 
 use std::{process::Stdio, time::Duration};
 
@@ -19,7 +19,7 @@ use tokio::process::{Child, Command};
 
 use super::fixture::{Connect, Desk, Office, condition};
 
-/// How long moto may take to be there.
+/// The timeout for moto to start.
 const START: Duration = Duration::from_mins(1);
 
 struct Moto {
@@ -54,7 +54,7 @@ impl Moto {
         };
         tokio::time::timeout(START, there)
             .await
-            .expect("moto is there");
+            .expect("moto did not start");
         moto
     }
 
@@ -64,7 +64,7 @@ impl Moto {
         answer.is_ok_and(|answer| answer.status.is_success())
     }
 
-    /// Somebody else's request, not made by our client: what the console would send.
+    /// Sends an EKS request without our client, as the AWS console would.
     async fn console(&self, method: Method, path: &str, body: &Value) -> (u16, Value) {
         // moto tells services apart by the signature's scope, and checks no signature.
         let scope = "AWS4-HMAC-SHA256 Credential=AKIAOTHER/20260101/us-west-2/eks/aws4_request, SignedHeaders=host, Signature=0";
@@ -85,7 +85,7 @@ impl Moto {
         (answer.status.as_u16(), document)
     }
 
-    /// The same of EC2: the answer as it is.
+    /// Sends an EC2 request without our client, and returns the raw response body.
     async fn ec2(&self, form: &str) -> String {
         let scope = "AWS4-HMAC-SHA256 Credential=AKIAOTHER/20260101/us-west-2/ec2/aws4_request, SignedHeaders=host, Signature=0";
         let request = Request::post(format!("{}/", self.url))
@@ -102,7 +102,7 @@ impl Moto {
     }
 }
 
-/// Clients that ask moto.
+/// Returns cloud clients that connect to moto.
 fn clouds(moto: &Moto, clock: &HandClock) -> Providers {
     let trust = Trust::new(None).unwrap();
     let variables = [("AWS_ENDPOINT_URL".to_owned(), moto.url.clone())];
@@ -178,7 +178,7 @@ async fn a_cluster_lives_and_dies_in_moto() {
         assert!(told.contains(part), "{part} is not in {told}");
     }
 
-    // Edited there: taken over here.
+    // An edit in the cloud is adopted into the spec.
     let arn = cluster["arn"].as_str().unwrap().to_owned();
     let tags = json!({"tags": {"console": "yes"}});
     let (code, _) = moto
@@ -203,7 +203,7 @@ async fn a_cluster_lives_and_dies_in_moto() {
         json!({"team": "red", "by": "console"})
     );
 
-    // Edited here: done there, and nothing else is touched.
+    // An edit of the spec is pushed to the cloud, and nothing else changes.
     run.edit(|config| {
         config["tags"] = json!({"ours": "1", "console": "yes"});
         config["loggingTypes"] = json!(["api", "audit"]);
@@ -235,7 +235,7 @@ async fn a_cluster_lives_and_dies_in_moto() {
     );
     assert_eq!(moto.get("/clusters/c1/node-groups/ng2").await.0, 200);
 
-    // Other machines: moto takes the version, and knows no way to move a group to it.
+    // moto accepts a new launch template version, but cannot move a node group to it.
     run.edit(|config| config["nodeGroups"][0]["diskSize"] = json!(60))
         .await;
     let is_refused = |object: &Value| condition(object, "Synced")["reason"] == "PushFailed";
@@ -245,14 +245,14 @@ async fn a_cluster_lives_and_dies_in_moto() {
     run.edit(|config| config["nodeGroups"][0]["diskSize"] = json!(50))
         .await;
 
-    // A group that goes here goes there.
+    // A node group that is removed from the spec is deleted in the cloud.
     run.edit(|config| drop(config["nodeGroups"].as_array_mut().unwrap().pop()))
         .await;
-    run.settle("one group less").await;
+    run.settle("a group is removed").await;
     assert_eq!(moto.get("/clusters/c1/node-groups/ng2").await.0, 404);
     assert_eq!(moto.get("/clusters/c1/node-groups/ng1").await.0, 200);
 
-    // The cluster goes, its groups first, one made in the console too.
+    // Deleting the cluster first deletes its node groups, including one created in the console.
     let foreign = json!({"nodegroupName": "foreign", "subnets": subnets, "nodeRole": "arn:aws:iam::123456789012:role/nodes"});
     assert_eq!(
         moto.console(Method::POST, "/clusters/c1/node-groups", &foreign)

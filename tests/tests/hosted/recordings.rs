@@ -1,4 +1,4 @@
-//! The test cloud held against recordings of the real ones: the same requests, and answers that mean the same.
+//! Checks the fake cloud against recordings of the real clouds: the same requests must get equivalent responses.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -21,7 +21,7 @@ fn recorded(name: &str) -> Value {
     serde_json::from_slice(&text).unwrap()
 }
 
-/// Somebody with a token who is not our client.
+/// A plain HTTP client with an access token, independent of our cloud clients.
 struct Somebody {
     http: Http,
     url: String,
@@ -29,7 +29,7 @@ struct Somebody {
 }
 
 impl Somebody {
-    /// By the identity of a machine, at this address.
+    /// Fetches a token from the fake cloud's metadata endpoint at `token_path`.
     async fn new(ground: &Ground, place: &str, header: (&str, &str)) -> Self {
         let http = Http::new(&Trust::new(None).unwrap(), None, Limits::default());
         let url = ground.url();
@@ -60,7 +60,7 @@ impl Somebody {
     }
 }
 
-/// A path's and a query's parts, with ids and other chance taken out.
+/// Returns the path segments of a URL, with UUIDs masked, and the names of its query parameters.
 fn shape(url: &str) -> (Vec<String>, Vec<String>) {
     let path = url.split_once("://").map_or(url, |(_, rest)| rest);
     let path = path.split_once('/').map_or("", |(_, path)| path);
@@ -95,7 +95,7 @@ async fn aks_makes_a_cluster_as_recorded() {
     let want = &exchange["response"];
     let read = |document: &Value| {
         let mut read = aks::decode::cluster(&json!({}), document);
-        // Today's version is another one.
+        // The default version has changed since the recording.
         for at in ["/kubernetesVersion", "/nodePools/0/orchestratorVersion"] {
             *read.pointer_mut(at).unwrap() = Value::Null;
         }
@@ -112,7 +112,7 @@ async fn aks_makes_a_cluster_as_recorded() {
     let operation = answer.header("azure-asyncoperation").to_owned();
     assert_eq!(shape(&operation), shape(header));
 
-    // The recorded update says little, and what it leaves out stays.
+    // The recorded update sets few fields, and the omitted ones keep their values.
     let update = &recorded("aks/aso__ManagedCluster_2024-09-01_put_poll");
     let (at, polled) = (
         operation.strip_prefix(&somebody.url).unwrap(),
@@ -158,7 +158,7 @@ async fn aks_makes_a_cluster_as_recorded() {
         );
     }
 
-    // A pool cannot be added that way.
+    // A node pool cannot be added by a PUT of the cluster.
     ground.clock.pass(CLUSTER);
     let mut more = update[1]["request"].clone();
     more["properties"]["agentPoolProfiles"][0]["name"] = json!("ap2");
@@ -174,8 +174,8 @@ async fn aks_makes_a_cluster_as_recorded() {
     );
 }
 
-/// A whole recorded conversation: a cluster and a pool made, changed and deleted. It is of an older version of the API, which
-/// has the same paths.
+/// Replays a whole recording in which a cluster and a node pool are created, updated and deleted. It uses an older API version,
+/// which has the same paths.
 #[tokio::test]
 async fn gke_answers_a_whole_conversation_as_recorded() {
     let ground = Ground::new().await;
@@ -196,7 +196,7 @@ async fn gke_answers_a_whole_conversation_as_recorded() {
         let request = serde_json::from_str(&request).unwrap();
         let method = exchange["method"].as_str().unwrap();
         if path.contains("/operations/") {
-            // Whoever asked waited until it was over.
+            // The recorded client polled only after the operation had finished.
             ground.clock.pass(CLUSTER);
         }
         let (answer, got) = somebody.send(method, &path, &request).await;

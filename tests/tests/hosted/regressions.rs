@@ -1,6 +1,5 @@
-//! What users of other managers of hosted clusters suffered from, each with the right behaviour. The names in the comments
-//! are theirs. What is not here is held by the tests of the parts: the merge, the turns, the clients. tests/hosted.md lists them
-//! all.
+//! Regression tests for bugs reported against other tools that manage hosted clusters. The comments cite those tools' issues.
+//! The tests of the merge, the reconciler and the cloud clients cover further ones.
 
 use evenkeel_hosted::operation::Operation;
 use evenkeel_shared::hosted::Provider;
@@ -18,7 +17,7 @@ async fn in_step(ground: &Ground, provider: Provider, config: Value) -> Desk<'_>
     desk
 }
 
-/// rancher#28967, #31896, eks-operator#276, gke-operator#702: what the console deletes or upgrades stays so.
+/// rancher#28967, #31896, eks-operator#276, gke-operator#702: a deletion or upgrade in the console is not reverted.
 #[tokio::test]
 async fn what_the_console_does_is_not_undone() {
     for provider in Provider::ALL {
@@ -26,7 +25,7 @@ async fn what_the_console_does_is_not_undone() {
         let mut desk = in_step(&ground, provider, config(provider, "c")).await;
         let console = ground.client(provider, &config(provider, "c"));
         let gone = Operation::DeletePool { name: "red".into() };
-        console.through(&gone).await.expect("it goes");
+        console.through(&gone).await.expect("deleted");
         let version = "1.34".into();
         let upgrade = Operation::Upgrade { version };
         console.through(&upgrade).await.expect("it is upgraded");
@@ -44,7 +43,7 @@ async fn what_the_console_does_is_not_undone() {
     }
 }
 
-/// rancher#54594, eks-operator#469: one leaf of an imported group is managed, and the launch template goes its own way.
+/// rancher#54594, eks-operator#469: managing one field of an imported node group leaves its launch template alone.
 #[tokio::test]
 async fn a_launch_template_is_not_rolled_back() {
     let provider = Provider::Eks;
@@ -54,7 +53,7 @@ async fn a_launch_template_is_not_rolled_back() {
     let create = Operation::CreateCluster {
         config: whole.clone(),
     };
-    client.through(&create).await.expect("it is made");
+    client.through(&create).await.expect("created");
     let mut group = pool(provider, "blue");
     let (template, _) = ground.cloud.edit_template("theirs", &[("KeyName", "k")]);
     group["launchTemplate"] = json!({"id": template, "version": 1});
@@ -63,7 +62,7 @@ async fn a_launch_template_is_not_rolled_back() {
         name,
         config: group,
     };
-    client.through(&create).await.expect("it is made");
+    client.through(&create).await.expect("created");
     let fields = whole.as_object_mut().expect("fields");
     fields.retain(|name, _| ["displayName", "region", "imported"].contains(&name.as_str()));
     whole["imported"] = json!(true);
@@ -88,7 +87,7 @@ async fn a_launch_template_is_not_rolled_back() {
     );
 }
 
-/// dashboard#17948, terraform-provider-rancher2#800: a config that is years old neither takes the version back nor deletes the pools that it does not know.
+/// dashboard#17948, terraform-provider-rancher2#800: an old config neither downgrades the cluster nor deletes unlisted pools.
 #[tokio::test]
 async fn an_old_config_breaks_nothing() {
     for provider in Provider::ALL {
@@ -105,7 +104,7 @@ async fn an_old_config_breaks_nothing() {
             let message = condition(object, "Conflicted")["message"].to_string();
             message.contains("kubernetesVersion: the version cannot be downgraded")
         };
-        desk.until("it is told", is_told).await;
+        desk.until("it is reported", is_told).await;
         for _ in 0..5 {
             desk.pass().await;
         }
@@ -114,8 +113,8 @@ async fn an_old_config_breaks_nothing() {
     }
 }
 
-/// autoscaler#7943, rancher#33446, CAPG#1134, KCC#833: while a pool scales itself its size is the cloud's, and an edit of it
-/// is told to be in vain. One bound changes without the other.
+/// autoscaler#7943, rancher#33446, CAPG#1134, KCC#833: the cloud owns the size of an autoscaled node pool, and an edit of the
+/// size is reported as a conflict. One bound can change without the other.
 #[tokio::test]
 async fn the_autoscaler_has_its_way() {
     for provider in [Provider::Aks, Provider::Gke] {
@@ -135,7 +134,7 @@ async fn the_autoscaler_has_its_way() {
         let mut desk = in_step(&ground, provider, config(provider, "c")).await;
         desk.edit(|config| lay(of_pool(config, provider, "blue"), bounds(1, 5)))
             .await;
-        desk.settle("it scales itself from now on").await;
+        desk.settle("autoscaling is enabled").await;
         words.size_there(&ground, "blue", 4);
         desk.edit(|config| config[words.tags]["b"] = json!("1"))
             .await;
@@ -152,7 +151,7 @@ async fn the_autoscaler_has_its_way() {
         desk.edit(|config| of_pool(config, provider, "blue")[words.size] = json!(8))
             .await;
         let object = desk
-            .until("told", |object| {
+            .until("reported", |object| {
                 condition(object, "Conflicted")["status"] == "True"
             })
             .await;
@@ -162,8 +161,8 @@ async fn the_autoscaler_has_its_way() {
     }
 }
 
-/// rancher#28408, eks-operator#547, ACK#1192, gke-operator#509, retina#1212, kaito#2075: a cloud that is busy is waited for,
-/// and that is no failure. What runs is named (eks-operator#672), until the cloud says that it is over (rancher#28149).
+/// rancher#28408, eks-operator#547, ACK#1192, gke-operator#509, retina#1212, kaito#2075: a busy cloud is waited for, without a
+/// warning. The running operation is named (eks-operator#672) until the cloud reports that it has finished (rancher#28149).
 #[tokio::test]
 async fn busy_is_no_failure() {
     for provider in Provider::ALL {
@@ -199,7 +198,7 @@ async fn busy_is_no_failure() {
             .collect::<Vec<_>>();
         assert!(warnings.is_empty(), "{provider:?}: {warnings:?}");
 
-        // Somebody else's operation: nothing is written while it runs.
+        // Nothing is written while another client's operation runs.
         let edit = evenkeel_tests::cloud::Edit {
             set: [("/etc".to_owned(), json!(1))].into(),
             seconds: 3_600,
@@ -230,8 +229,8 @@ async fn busy_is_no_failure() {
     }
 }
 
-/// rancher#33049, #37650, #32707, gke-operator#492: what fails is tried again ever more rarely, keeps nothing else waiting,
-/// and is forgotten when it succeeds.
+/// rancher#33049, #37650, #32707, gke-operator#492: a failed operation is retried with backoff, blocks no other operation, and
+/// is cleared from the status when it succeeds.
 #[tokio::test]
 async fn one_failure_keeps_nothing_else_waiting() {
     for provider in Provider::ALL {
@@ -261,7 +260,7 @@ async fn one_failure_keeps_nothing_else_waiting() {
             is_told(object) && is_done(object)
         })
         .await;
-        // A day of it: the pauses grow to an hour.
+        // Over a day, the backoff grows to an hour.
         let (before, since) = (ground.writes().len(), ground.clock.now());
         while ground.clock.now().duration_since(since).as_hours() < 24 {
             desk.pass().await;
@@ -274,7 +273,7 @@ async fn one_failure_keeps_nothing_else_waiting() {
         let healed = ground.copy().await;
         healed.cloud.forgive();
         let mut desk = desk.copy(&healed).await;
-        let object = desk.settle("it can be done now").await;
+        let object = desk.settle("the retry succeeds").await;
         assert_eq!(
             of_pool(&mut there(&healed, provider).await, provider, "blue")[words.size],
             8
@@ -291,8 +290,8 @@ async fn one_failure_keeps_nothing_else_waiting() {
     }
 }
 
-/// A cloud may keep what an operation asked for although it failed: then the values agree and the cluster is ill, until it is
-/// asked again (rancher#33049, the way out of `Failed` in AKS).
+/// A cloud may keep the values of a failed operation. The spec and the cloud then agree, but the cluster stays Failed until the
+/// request is sent again (rancher#33049, the way out of `Failed` in AKS).
 #[tokio::test]
 async fn a_failed_cluster_is_healed() {
     let provider = Provider::Aks;
@@ -302,22 +301,22 @@ async fn a_failed_cluster_is_healed() {
     desk.edit(|config| config["authorizedIpRanges"] = json!(["10.0.0.0/8"]))
         .await;
     let is_ill = |object: &Value| object["status"]["phase"] == "Failed";
-    let object = desk.until("it is told", is_ill).await;
+    let object = desk.until("it is reported", is_ill).await;
     assert!(
         condition(&object, "Synced")["message"]
             .to_string()
             .contains("Internal: once")
     );
-    desk.settle("it is asked again").await;
+    desk.settle("the request is resent").await;
     let puts = ground
         .accepted()
         .into_iter()
         .filter(|line| line == "PUT /c");
-    assert_eq!(puts.count(), 3, "made, changed, and changed again");
+    assert_eq!(puts.count(), 3, "create, update and retry");
 }
 
-/// rancher#32734, #38007, #33237, terraform-provider-rancher2#757: nothing set is nothing lost, a range can be taken away, and a
-/// form full of defaults changes nothing.
+/// rancher#32734, #38007, #33237, terraform-provider-rancher2#757: an unset field loses nothing, an IP range can be removed, and
+/// a spec that spells out the defaults changes nothing.
 #[tokio::test]
 async fn what_is_written_as_it_is_changes_nothing() {
     for provider in Provider::ALL {
@@ -336,7 +335,7 @@ async fn what_is_written_as_it_is_changes_nothing() {
         let field = match provider {
             Provider::Eks => "publicAccessSources",
             Provider::Aks => "authorizedIpRanges",
-            // Its ranges are a list of named things; a set is elsewhere.
+            // GKE's ranges are a list of objects, so another field serves as the set.
             Provider::Gke => "locations",
         };
         for set in [json!(["10.0.0.0/8", "10.1.0.0/16"]), json!(["10.0.0.0/8"])] {
@@ -347,8 +346,8 @@ async fn what_is_written_as_it_is_changes_nothing() {
     }
 }
 
-/// Deletion takes the groups along that the console made; a pool's settings that nobody models survive its change
-/// (pulumi-azure-native#2719); several groups change in one go, none is forgotten.
+/// One edit changes several node pools, and a pool's unmodelled settings survive it (pulumi-azure-native#2719). Deleting the
+/// cluster also deletes the pools that were created in the console.
 #[tokio::test]
 async fn nothing_is_forgotten() {
     for provider in Provider::ALL {
@@ -383,14 +382,14 @@ async fn nothing_is_forgotten() {
             config: pool(provider, "theirs"),
         };
         let console = ground.client(provider, &config(provider, "c"));
-        console.through(&create).await.expect("it is made");
+        console.through(&create).await.expect("created");
         desk.delete().await;
         desk.until("gone", Value::is_null).await;
         assert!(ground.cloud.state("c").is_none(), "{provider:?}");
     }
 }
 
-/// crossplane-ionoscloud#314, CAPZ#4115: while a channel upgrades the cluster, its version is the cloud's.
+/// crossplane-ionoscloud#314, CAPZ#4115: the cloud owns the version of a cluster that has an upgrade channel.
 #[tokio::test]
 async fn a_channel_owns_the_version() {
     for (provider, field, on) in [
@@ -417,7 +416,7 @@ async fn a_channel_owns_the_version() {
         desk.edit(|config| config["kubernetesVersion"] = json!("1.35"))
             .await;
         let object = desk
-            .until("told", |object| {
+            .until("reported", |object| {
                 condition(object, "Conflicted")["status"] == "True"
             })
             .await;
@@ -430,7 +429,7 @@ async fn a_channel_owns_the_version() {
     }
 }
 
-/// rancher#52555: the way into a cluster is read when it is needed, so that another authority there strands nobody.
+/// rancher#52555: cluster credentials are read on demand, so a rotation of the cluster's CA locks no client out.
 #[tokio::test]
 async fn another_authority_strands_nobody() {
     let provider = Provider::Gke;
@@ -439,15 +438,15 @@ async fn another_authority_strands_nobody() {
     let create = Operation::CreateCluster {
         config: config(provider, "c"),
     };
-    client.through(&create).await.expect("it is made");
-    let before = client.cloud.access().await.expect("a way in");
+    client.through(&create).await.expect("created");
+    let before = client.cloud.access().await.expect("credentials");
     ground.console(
         "c",
         None,
         &[("/masterAuth/clusterCaCertificate", json!("bmV3"))],
     );
     ground.clock.pass(CLUSTER);
-    let after = client.cloud.access().await.expect("a way in");
+    let after = client.cloud.access().await.expect("credentials");
     assert_ne!(before.ca, after.ca);
     assert_eq!(after.ca, b"new");
 }

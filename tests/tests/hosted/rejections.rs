@@ -1,4 +1,4 @@
-//! Bad input: a clear condition with the field, and nothing changed in the cloud. For each of the clouds.
+//! Invalid input must produce a condition that names the field, and must change nothing in any of the clouds.
 
 use evenkeel_hosted::provider::{Class, Clouds};
 use evenkeel_shared::hosted::Provider;
@@ -10,25 +10,25 @@ use super::{
     lifecycle::{of_pool, there, words},
 };
 
-/// A cluster in step, and what the cloud has accepted so far.
+/// Creates a hosted cluster and reconciles until it is in sync.
 async fn in_step<'a>(office: &Office, ground: &'a Ground, provider: Provider) -> Desk<'a> {
     let mut desk = Desk::new(office, ground, provider, config(provider, "c")).await;
     desk.settle("created").await;
     desk
 }
 
-/// Passes until a condition is so and has all these words in its message.
+/// Reconciles until a condition is False and its message contains all of `words`.
 async fn told(desk: &mut Desk<'_>, type_: &str, words: &[&str]) -> Value {
     let is_told = |object: &Value| {
         let found = condition(object, type_);
         let message = found["message"].as_str().unwrap_or_default();
         found["status"] == "False" && words.iter().all(|word| message.contains(word))
     };
-    desk.until(&format!("{type_} is False and tells {words:?}"), is_told)
+    desk.until(&format!("{type_} is False and mentions {words:?}"), is_told)
         .await
 }
 
-/// What cannot be: the edit, and what is told of it.
+/// A test case: its name, an invalid edit, and the fragments that the condition's message must contain.
 type Case = (
     &'static str,
     fn(&mut Value, Provider),
@@ -54,7 +54,7 @@ async fn what_cannot_be_is_told_with_its_field_and_changes_nothing() {
             },
         ),
         (
-            "a version that goes back",
+            "a downgrade",
             |config, _| config["kubernetesVersion"] = json!("1.32"),
             |_| vec!["kubernetesVersion", "the version cannot be downgraded"],
         ),
@@ -105,7 +105,7 @@ async fn what_cannot_be_is_told_with_its_field_and_changes_nothing() {
     }
 }
 
-/// terraform-provider-rancher2#1294: it is said here, and not by the cloud.
+/// terraform-provider-rancher2#1294: the API server rejects an invalid spec before the cloud sees it.
 #[tokio::test]
 async fn what_the_server_refuses_already() {
     let office = Office::new();
@@ -150,7 +150,7 @@ async fn what_the_server_refuses_already() {
     }
 }
 
-/// A key that was good is revoked; a permission is missing (rancher-docs#903); the place is another one.
+/// Covers a missing permission (rancher-docs#903), a revoked key, and an import from the wrong region.
 #[tokio::test]
 async fn what_the_cloud_does_not_let_happen() {
     let office = Office::new();
@@ -188,9 +188,9 @@ async fn what_the_cloud_does_not_let_happen() {
         desk.edit(|config| config[field]["b"] = json!("1")).await;
         told(&mut desk, "Synced", &[&format!("{field}[b]"), permission]).await;
         assert_eq!(there(&ground, provider).await, before, "{provider:?}");
-        desk.settle("given the right, it is done").await;
+        desk.settle("synced once it is permitted").await;
 
-        // The key is another one now, and the next start has the old one.
+        // The controller restarts with a key that has been revoked.
         let accepted = ground.accepted().len();
         let object = desk.object().await;
         let spec = object["spec"].clone();
@@ -217,7 +217,7 @@ async fn what_the_cloud_does_not_let_happen() {
         told(&mut desk, "CredentialsValid", &[&secret]).await;
         assert_eq!(ground.accepted().len(), accepted);
 
-        // Nobody has it there.
+        // The imported cluster does not exist in this region.
         let mut elsewhere = config(provider, "c");
         let (place, field) = match provider {
             Provider::Eks => ("region", "spec.eksConfig.displayName"),
@@ -244,8 +244,8 @@ async fn what_the_cloud_does_not_let_happen() {
     }
 }
 
-/// Regression: a token that was taken back before its end was taken for a credential that was, and nobody asked any more until its
-/// Secret changed.
+/// An access token may be revoked before it expires. The client must fetch a new one instead of treating the credential as
+/// invalid, which would stop all requests until its Secret changes.
 #[tokio::test]
 async fn a_token_may_be_taken_back() {
     for (provider, code) in [
@@ -265,7 +265,7 @@ async fn a_token_may_be_taken_back() {
         refuse(1);
         assert!(client.seen().await.is_some(), "{provider:?}: another token");
         refuse(2);
-        let error = client.cloud.observe().await.expect_err("it is refused");
+        let error = client.cloud.observe().await.expect_err("rejected");
         assert_eq!(error.class, Class::Credentials, "{provider:?}");
     }
 }

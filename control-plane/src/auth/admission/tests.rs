@@ -52,9 +52,9 @@ fn a_cluster_is_written_by_its_agent_in_its_own_fields() {
     let north = || cluster("north", "id-north");
     let taint = || json!([{"key": "k", "effect": "NoSchedule"}]);
     let cases = [
-        ("a new one", "south", None, cluster("south", "id-south"), ""),
+        ("create", "south", None, cluster("south", "id-south"), ""),
         (
-            "another's",
+            "another cluster's name",
             "south",
             None,
             cluster("west", "id-south"),
@@ -68,13 +68,13 @@ fn a_cluster_is_written_by_its_agent_in_its_own_fields() {
             "syncMode Pull",
         ),
         (
-            "an id that is here under another name",
+            "an id that is registered under another name",
             "south",
             None,
             cluster("south", "id-north"),
-            "the cluster with id \"id-north\" is already here under the name \"north\"",
+            "the cluster with id \"id-north\" is already registered as \"north\"",
         ),
-        ("the same", "north", Some(north()), north(), ""),
+        ("no change", "north", Some(north()), north(), ""),
         (
             "a region",
             "north",
@@ -90,18 +90,18 @@ fn a_cluster_is_written_by_its_agent_in_its_own_fields() {
             "the name \"north\" is taken by the cluster with id \"id-north\", and this agent runs in the one with id \"id-other\"",
         ),
         (
-            "an id at last",
+            "an id set for the first time",
             "north",
             Some(cluster("north", "")),
             north(),
             "",
         ),
         (
-            "a taint taken away",
+            "a taint removed",
             "north",
             Some(with(north(), "/spec/taints", taint())),
             north(),
-            "spec.taints is the operator's",
+            "may not change spec.taints",
         ),
         (
             "a taint kept",
@@ -118,14 +118,14 @@ fn a_cluster_is_written_by_its_agent_in_its_own_fields() {
             "",
         ),
         (
-            "a label that draws workloads",
+            "a label that attracts workloads",
             "north",
             Some(north()),
             with(north(), "/metadata/labels", json!({"tier": "gold"})),
-            "metadata.labels is the operator's",
+            "may not change metadata.labels",
         ),
         (
-            "a finalizer taken away",
+            "a finalizer removed",
             "north",
             Some(with(
                 north(),
@@ -133,7 +133,7 @@ fn a_cluster_is_written_by_its_agent_in_its_own_fields() {
                 json!(["karmada.io/cluster-controller"]),
             )),
             north(),
-            "metadata.finalizers is the operator's",
+            "may not change metadata.finalizers",
         ),
         (
             "its own annotation",
@@ -151,7 +151,7 @@ fn a_cluster_is_written_by_its_agent_in_its_own_fields() {
             "north",
             Some(north()),
             with(north(), "/metadata/annotations", json!({"x": "1"})),
-            "metadata.annotations is the operator's",
+            "may not change metadata.annotations",
         ),
     ];
     for (what, by, old, new, expected) in cases {
@@ -167,7 +167,7 @@ fn a_cluster_is_written_by_its_agent_in_its_own_fields() {
 
 fn check(what: &str, outcome: Result<(), String>, expected: &str) {
     match outcome {
-        Ok(()) => assert_eq!(expected, "", "{what} was let through"),
+        Ok(()) => assert_eq!(expected, "", "{what} was admitted"),
         Err(why) => assert!(
             !expected.is_empty() && why.contains(expected),
             "{what}: {why}"
@@ -244,17 +244,17 @@ fn of_a_work_an_agent_takes_finalizers_away_and_nothing_else() {
         (
             "a new finalizer",
             with(work(), "/metadata/finalizers", json!(["a", "c"])),
-            "may remove finalizers",
+            "may only remove finalizers",
         ),
         (
             "the spec",
             with(work(), "/spec/workload", json!({"manifests": []})),
-            "may remove finalizers",
+            "may only remove finalizers",
         ),
         (
             "a label",
             with(work(), "/metadata/labels", json!({"x": "y"})),
-            "may remove finalizers",
+            "may only remove finalizers",
         ),
     ] {
         let outcome = admit(
@@ -322,7 +322,7 @@ fn outside_its_namespace_an_agent_tells_of_its_own_cluster() {
         if namespace == "default" {
             assert!(admit(&agent("north"), &attributes, None, both.clone()).is_err());
             let over = admit(&agent("north"), &attributes, Some(&both), event);
-            assert!(over.is_err(), "an event about another is not taken over");
+            assert!(over.is_err(), "another cluster's event cannot be updated");
         }
     }
 }
@@ -344,7 +344,7 @@ fn requests_of_newcomers_are_judged_when_they_are_made() {
     lying["spec"]["groups"] = json!([AGENTS_GROUP]);
     assert!(
         admit(&full, &make, None, lying).is_err(),
-        "what a body says of its maker counts for nothing"
+        "the requester named in the body must be ignored"
     );
     assert_eq!(
         admit(
@@ -354,7 +354,7 @@ fn requests_of_newcomers_are_judged_when_they_are_made() {
             json!({"spec": {"request": "noise"}})
         ),
         Ok(()),
-        "what others ask is an administrator's to judge"
+        "other users' requests are left to an administrator"
     );
 }
 

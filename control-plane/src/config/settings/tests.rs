@@ -186,9 +186,9 @@ fn every_flag_has_its_variable_and_its_key() {
         if long == "config" {
             continue;
         }
-        // A key that the file does not know is reported as such; a known one at most as ill-typed.
+        // An unknown key is reported as unknown. A known key is reported only as having the wrong type.
         let error = serde_saphyr::from_str::<ServeFlags>(&format!("{long}: {{}}\n"))
-            .expect_err("a map is no value of any flag");
+            .expect_err("no flag accepts a map");
         let error = error.to_string();
         assert!(!error.contains("unknown field"), "{long}: {error}");
     }
