@@ -1,14 +1,14 @@
-//! Finding a field of a type by its name. A pod's spec has forty, and every step of every write looks them up.
+//! Fast lookup of a type's fields by name. A PodSpec has forty fields, and every stage of every write looks them up.
 
-/// A map from names, sorted by their length and then by themselves.
+/// A map keyed by name, sorted by name length and then by name.
 #[derive(Clone, Debug)]
 pub(crate) struct ByName<Name, T> {
-    /// Of each entry. They lie close together, and nearly always leave one name to compare.
+    /// The [`tag`] of each entry. Searching this compact array nearly always leaves only one name to compare.
     tags: Vec<u32>,
     entries: Vec<(Name, T)>,
 }
 
-/// The length and the first two bytes.
+/// Packs the length and the first two bytes of a name into an integer.
 fn tag(name: &str) -> u32 {
     let length = u16::try_from(name.len()).unwrap_or(u16::MAX);
     let byte = |at| u32::from(name.as_bytes().get(at).copied().unwrap_or_default());
@@ -16,7 +16,7 @@ fn tag(name: &str) -> u32 {
 }
 
 impl<Name: AsRef<str>, T> ByName<Name, T> {
-    /// Where a name is, or would be.
+    /// Returns the index of a name, or as an error the index at which to insert it.
     fn place(&self, name: &str) -> Result<usize, usize> {
         let wanted = tag(name);
         let from = self.tags.partition_point(|tag| *tag < wanted);

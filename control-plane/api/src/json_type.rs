@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-/// What `json` calls the type of a value.
+/// Returns the name of a value's JSON type.
 pub fn type_name(value: &Value) -> String {
     match value {
         Value::Null => "null".into(),

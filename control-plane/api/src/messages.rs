@@ -1,24 +1,24 @@
-//! The fields of Kubernetes' messages: `messages.txt`, read once. Both encodings go by it: protobuf by the fields'
-//! numbers, JSON by their names.
+//! The protobuf message table of the built-in Kubernetes types, parsed once from `messages.txt`. Both encodings use it: protobuf
+//! looks fields up by number, and JSON by name.
 
 use std::{collections::HashMap, sync::OnceLock};
 
 use crate::by_name::ByName;
 
-/// See the file's first lines for its form.
+/// The first lines of the file describe its format.
 static TEXT: &str = include_str!("messages.txt");
 
-/// The name of a field that is the whole of its message in JSON.
+/// The name that marks a field whose value stands for its entire message in JSON.
 pub(super) const WHOLE: &str = "|";
 
-/// What a field's value is.
+/// The type of a field's values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
     Text,
     Boolean,
-    /// 32 bits.
+    /// A 32-bit integer.
     Integer,
-    /// 64 bits.
+    /// A 64-bit integer.
     Long,
     Double,
     Bytes,
@@ -27,27 +27,27 @@ pub(crate) enum Form {
     Quantity,
     IntOrText,
     Json,
-    /// A message around a list of strings.
+    /// A message that wraps a list of strings.
     Texts,
     Message(MessageId),
 }
 
-/// How many values a field has.
+/// How many values a field has, and whether it is serialized when empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Count {
-    /// Left out when it is zero: the wire does not tell zero from absent.
+    /// Omitted when zero, because the encoding does not distinguish zero from absent.
     One,
-    /// Is there also when it is zero.
+    /// Present even when zero.
     Kept,
-    /// The same in JSON only.
+    /// Present even when zero, but only in JSON.
     Written,
-    /// Absent, or a value that may be zero.
+    /// Absent, or a value that may be zero: a pointer in Go.
     Optional,
-    /// The same, and null in JSON when it is absent.
+    /// Like `Optional`, but serialized as null in JSON when absent.
     Nullable,
     List,
     Map,
-    /// A list that is null in JSON, and not left out, when it is absent.
+    /// A list that is serialized as null in JSON when absent.
     KeptList,
     KeptMap,
 }
@@ -55,13 +55,13 @@ pub(crate) enum Count {
 #[derive(Debug)]
 pub(crate) struct Field {
     pub number: u64,
-    /// `None`: the fields of the message are fields of the one around it.
+    /// The JSON name, or `None` for an inlined message, whose fields belong to the enclosing one.
     pub name: Option<&'static str>,
     pub count: Count,
     pub form: Form,
 }
 
-/// Place of a message in the table.
+/// The index of a message in the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MessageId(usize);
 
@@ -69,9 +69,9 @@ struct Message {
     name: &'static str,
     /// Sorted by number.
     fields: Vec<Field>,
-    /// Those of messages in place among them.
+    /// The declaring message and the index of each field, including the fields of inlined messages.
     by_name: ByName<&'static str, (MessageId, usize)>,
-    /// See [`Table::always`].
+    /// See [`MessageTable::always_serialized`].
     always: Vec<(&'static str, Option<Form>)>,
 }
 
@@ -86,7 +86,7 @@ impl Table {
         TABLE.get_or_init(|| Self::read(TEXT))
     }
 
-    /// By name: `apps.v1.Deployment`.
+    /// Finds a message by name, such as `apps.v1.Deployment`.
     pub fn find(&self, name: &str) -> Option<MessageId> {
         self.ids.get(name).copied()
     }
@@ -97,29 +97,29 @@ impl Table {
         place.ok().map(|place| &fields[place])
     }
 
-    /// A field by its JSON name.
+    /// Finds a field by its JSON name.
     pub fn named(&self, message: MessageId, name: &str) -> Option<&Field> {
         let (of, at) = *self.messages[message.0].by_name.get(name)?;
         self.messages[of.0].fields.get(at)
     }
 
-    /// All fields with their JSON names, those of messages in place among them.
+    /// Returns all fields with their JSON names, including the fields of inlined messages.
     pub fn fields(&self, message: MessageId) -> impl Iterator<Item = (&'static str, &Field)> {
         let by_name = self.messages[message.0].by_name.iter();
         by_name.filter_map(|(name, (of, at))| Some((*name, self.messages[of.0].fields.get(*at)?)))
     }
 
-    /// The fields that JSON has also when they are absent: as the zero of a form, or else as null.
+    /// Returns the fields that appear in JSON even when unset: as the zero value of the given type, or else as null.
     pub fn always(&self, message: MessageId) -> &[(&'static str, Option<Form>)] {
         &self.messages[message.0].always
     }
 
-    /// `apps.v1.Deployment`.
+    /// Returns the name of a message, such as `apps.v1.Deployment`.
     pub fn name(&self, message: MessageId) -> &'static str {
         self.messages[message.0].name
     }
 
-    /// Whether JSON is read by this message too. A definition is not: its schemas hold themselves, and have readers of their own.
+    /// Returns whether JSON is also decoded by this message. CRDs are not: their recursive schemas have their own parsers.
     pub fn is_typed(&self, message: MessageId) -> bool {
         !self.name(message).starts_with("apiextensions.")
     }
@@ -180,7 +180,7 @@ impl Table {
 }
 
 impl Field {
-    /// `3:name:form`
+    /// Parses `number:name:type`.
     fn read(text: &'static str, ids: &HashMap<&'static str, MessageId>) -> Option<Self> {
         let (number, rest) = text.split_once(':')?;
         let (name, form) = rest.split_once(':')?;
@@ -244,7 +244,7 @@ mod tests {
         }
     }
 
-    /// What is made of a typed message recurses, and the table bounds how deep.
+    /// Typed decoding is recursive, and only the table bounds its depth.
     #[test]
     fn no_typed_message_holds_itself() {
         fn depth(table: &Table, message: MessageId, above: usize) -> usize {

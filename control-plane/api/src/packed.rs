@@ -10,10 +10,10 @@ use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-/// Bytes that are unpacked at most.
+/// The maximum decompressed size in bytes.
 const MAX_BYTES: u64 = 32 << 20;
 
-/// A gzip-compressed text that is part of the program or small: what is not needed all the time takes little room.
+/// Gzip-compressed text, either embedded in the binary or compressed at run time, which saves memory while it is unused.
 #[derive(Clone)]
 pub struct Packed(PackedBytes);
 
@@ -24,7 +24,7 @@ enum PackedBytes {
 }
 
 impl Packed {
-    /// A compressed text of the program.
+    /// Wraps gzip data that is embedded in the binary.
     pub const fn of_program(bytes: &'static [u8]) -> Self {
         Self(PackedBytes::Static(bytes))
     }
@@ -34,7 +34,7 @@ impl Packed {
         Self::pack(value.to_string().as_bytes())
     }
 
-    /// Compresses a text.
+    /// Compresses text.
     pub fn pack(text: &[u8]) -> Self {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
         // Writing into memory does not fail.
@@ -44,7 +44,7 @@ impl Packed {
         ))
     }
 
-    /// The compressed bytes.
+    /// Returns the compressed bytes.
     pub fn bytes(&self) -> &[u8] {
         match &self.0 {
             PackedBytes::Static(bytes) => bytes,
@@ -52,7 +52,7 @@ impl Packed {
         }
     }
 
-    /// The text; empty when the bytes are damaged.
+    /// Returns the decompressed text, or an empty string if the data is corrupt.
     pub fn text(&self) -> String {
         let mut text = String::new();
         let read = GzDecoder::new(self.bytes())
@@ -64,7 +64,7 @@ impl Packed {
         text
     }
 
-    /// What was packed; empty when the bytes are damaged.
+    /// Returns the decompressed bytes, or none if the data is corrupt.
     pub fn unpacked(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         let read = GzDecoder::new(self.bytes())

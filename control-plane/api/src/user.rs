@@ -7,16 +7,16 @@ use std::collections::BTreeMap;
 pub struct UserInfo {
     /// The user name, for instance `system:serviceaccount:ns:name`.
     pub name: String,
-    /// Tells namesakes apart over time; empty where there is none.
+    /// Distinguishes users who had the same name at different times. It is empty if the authenticator provides none.
     pub uid: String,
-    /// Whom the user belongs to.
+    /// The groups that the user belongs to.
     pub groups: Vec<String>,
-    /// Whatever else an authenticator tells, by key.
+    /// Additional attributes from the authenticator, by key.
     pub extra: BTreeMap<String, Vec<String>>,
 }
 
 impl UserInfo {
-    /// Whether the user belongs to a group.
+    /// Returns whether the user belongs to a group.
     pub fn is_in(&self, group: &str) -> bool {
         self.groups.iter().any(|member| member == group)
     }

@@ -1,11 +1,11 @@
-//! What encoding a typed object adds: fields that are written also when they are zero.
+//! Adds the fields that kube-apiserver always serializes for a built-in type, even when they are zero (no `omitempty`).
 
 use serde_json::{Map, Value};
 
 use crate::messages::{Count, Form, MessageId, Table};
 
-/// Adds what is always written, `metadata` of the object itself aside. `stored`: an empty list or map is not told from an
-/// absent one any more.
+/// Adds the always-serialized fields, except in the object's own `metadata`. With `stored`, an empty list or map in such a
+/// field becomes null, because storage does not distinguish empty from absent.
 pub(crate) fn complete(message: MessageId, object: &mut Value, stored: bool) {
     if let Some(fields) = object.as_object_mut() {
         fields_of(message, fields, true, stored);
@@ -23,7 +23,7 @@ fn is_empty(value: &Value) -> bool {
 fn fields_of(message: MessageId, object: &mut Map<String, Value>, root: bool, stored: bool) {
     let table = Table::get();
     let counts = |name: &str| !root || name != "metadata";
-    // An object has few of its type's fields, and nothing is added to those that are plain values.
+    // Iterate over the object: it has only a few of its type's fields, and scalar fields need no completion.
     for (name, value) in object.iter_mut() {
         if !(value.is_array() || value.is_object()) || !counts(name) {
             continue;
@@ -60,7 +60,7 @@ fn struct_of(message: MessageId, value: &mut Value, stored: bool) {
     }
 }
 
-/// How the zero value of a form is written.
+/// Returns the JSON form of a field type's zero value.
 fn zero(form: Form) -> Value {
     match form {
         Form::Text => "".into(),

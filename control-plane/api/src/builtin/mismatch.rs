@@ -1,8 +1,8 @@
-//! A value that its field does not accept.
+//! The error for a value that does not match the type of its field.
 
 use std::fmt;
 
-/// Why an object does not decode.
+/// The reason why an object failed to decode.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Mismatch {
     /// The path of the field, with list indices. It is empty if `message` names the field.

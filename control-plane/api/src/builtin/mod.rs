@@ -1,6 +1,6 @@
-//! Kubernetes' own kinds are typed objects in the reference server, and much of what a client sees comes of that: values
-//! of another type do not decode, unknown fields are dropped, what is zero is left out unless its field is always
-//! written, and quantities and times have one form. This does the same to JSON by the table of messages.
+//! Typed decoding of built-in kinds. kube-apiserver decodes them into Go structs, and clients see the effects: values of the
+//! wrong type are rejected, unknown fields are dropped, zero values are omitted unless the field is always serialized, and
+//! quantities and times are canonicalized. This module does the same to JSON, driven by the protobuf message table.
 
 pub(crate) mod complete;
 pub(crate) mod mismatch;

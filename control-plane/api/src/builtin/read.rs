@@ -1,4 +1,4 @@
-//! What decoding makes of a value.
+//! Normalizes JSON as decoding it into a built-in type would.
 
 use evenkeel_shared::quantity::Quantity;
 use serde::Deserialize as _;
@@ -10,11 +10,11 @@ use crate::{
     messages::{Count, Field, Form, MessageId, Table},
 };
 
-/// How many unknown fields are named.
+/// The maximum number of unknown fields that are reported.
 const NAMED: usize = 512;
 
-/// Reads an object as the typed one that it stands for, `metadata` of the object itself aside: what is unknown is
-/// dropped, and the paths of it come back in order; so is what is null or, where that is not told from absent, zero.
+/// Normalizes an object as its built-in type, except for its own `metadata`. Drops unknown fields, nulls, and the zero values
+/// of `omitempty` fields. Returns the paths of the unknown fields in order.
 pub(crate) fn read(message: MessageId, object: &mut Value) -> Result<Vec<String>, Mismatch> {
     let mut reader = Reader::default();
     if let Some(fields) = object.as_object_mut() {
@@ -25,14 +25,14 @@ pub(crate) fn read(message: MessageId, object: &mut Value) -> Result<Vec<String>
 
 #[derive(Default)]
 struct Reader {
-    /// Their paths grow at the front on the way back: nearly always there are none.
+    /// The paths of unknown fields. They are built by prepending while the recursion unwinds, because there are rarely any.
     unknown: Vec<String>,
-    /// The first value that does not decode.
+    /// The first value that failed to decode.
     mismatch: Option<Mismatch>,
 }
 
 impl Reader {
-    /// Reads what is one step below, and puts the step before the paths of what is found there.
+    /// Reads a child value, and prepends its path segment to the paths of the unknown fields and the mismatch found in it.
     fn below<T>(&mut self, step: impl Fn() -> String, read: impl FnOnce(&mut Self) -> T) -> T {
         let (unknown, had_mismatch) = (self.unknown.len(), self.mismatch.is_some());
         let outcome = read(self);
@@ -45,7 +45,7 @@ impl Reader {
     }
 
     fn fields(&mut self, message: MessageId, object: &mut Map<String, Value>, root: bool) {
-        // Whole objects within others, such as claims, name their version and kind too.
+        // Embedded objects, such as volume claim templates, may also have `apiVersion` and `kind`.
         let named = |name| Table::get().named(message, name).is_some();
         let is_object = || root || (named("metadata") && named("status"));
         let dot = if root { "" } else { "." };
@@ -59,7 +59,7 @@ impl Reader {
         });
     }
 
-    /// Reads what an object has under a name; whether it stays.
+    /// Reads the field called `name`, and returns whether to keep it.
     fn named(&mut self, message: MessageId, name: &str, value: &mut Value) -> bool {
         let Some(field) = Table::get().named(message, name) else {
             if self.unknown.len() < NAMED {
@@ -70,7 +70,7 @@ impl Reader {
         self.field(field, value)
     }
 
-    /// Reads a field's value; whether it stays.
+    /// Reads a field's value, and returns whether to keep it.
     fn field(&mut self, field: &Field, value: &mut Value) -> bool {
         if value.is_null() {
             return false;
@@ -107,7 +107,7 @@ impl Reader {
         }
     }
 
-    /// Reads one value of a field's form.
+    /// Reads a single value: the field itself, or one element of its list or map.
     fn one(&mut self, field: &Field, value: &mut Value) {
         if value.is_null() {
             *value = zero(field.form);
@@ -172,7 +172,7 @@ fn fits(number: &serde_json::Number, long: bool) -> bool {
         .is_some_and(|number| long || i32::try_from(number).is_ok())
 }
 
-/// What Go says of text that is no base64: where the first byte is that cannot be.
+/// Returns the error for invalid base64, with the offset of the first invalid byte.
 fn bytes_fault(text: &str) -> Option<String> {
     let place = first_odd(text.as_bytes())?;
     Some(format!("illegal base64 data at input byte {place}"))
@@ -218,7 +218,7 @@ fn quantity_fault(value: &Value) -> String {
     }
 }
 
-/// What null is in a list or map.
+/// Returns the zero value that replaces a null in a list or map.
 fn zero(form: Form) -> Value {
     match form {
         Form::Text | Form::Bytes => "".into(),

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use jiff::Timestamp;
 use regex::Regex;
 
-/// jiff also parses other forms of ISO 8601, and leap seconds, which a member would reject.
+/// jiff also parses other forms of ISO 8601, and leap seconds, which a member cluster would reject.
 static RFC_3339: LazyLock<Regex> = LazyLock::new(|| {
     let pattern =
         r"^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:]{6}[0-5][0-9](\.[0-9]+)?(Z|[+-][0-9]{2}:[0-9]{2})$";

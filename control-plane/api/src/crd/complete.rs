@@ -1,11 +1,10 @@
-//! Definitions as the reference server's types would hold them: what is left out is filled in, what says nothing is left
-//! out.
+//! Defaulting and normalization of CRDs. As in kube-apiserver, omitted fields get their defaults and empty fields are dropped.
 
 use serde_json::{Map, Number, Value, json};
 
 use super::{items, text};
 
-/// Fills in the names that follow from others, and drops what says nothing.
+/// Sets the default names, conversion strategy and `status.storedVersions`, and drops empty fields.
 pub(super) fn complete(definition: &mut Value) {
     if let Some(spec) = definition.get_mut("spec").filter(|spec| spec.is_object()) {
         names(spec);
@@ -97,7 +96,7 @@ fn spec_fields(spec: &mut Value) {
     }
 }
 
-/// Null, false, nothing in it: the same as absent.
+/// Returns whether a value is null, false, zero or empty, and so equivalent to an absent field.
 fn says_nothing(value: &Value) -> bool {
     match value {
         Value::Null => true,
@@ -105,12 +104,12 @@ fn says_nothing(value: &Value) -> bool {
         Value::String(text) => text.is_empty(),
         Value::Array(items) => items.is_empty(),
         Value::Number(number) => number.as_f64() == Some(0.0),
-        // A struct behind a pointer is there, whatever is in it.
+        // An object stands for a pointer to a struct, which is serialized even when it is empty.
         Value::Object(_) => false,
     }
 }
 
-/// The fields of a schema, and what becomes of an empty one.
+/// Schema keywords that are dropped when empty. The next two lists are dropped only when null.
 const PLAIN: [&str; 13] = [
     "id",
     "$schema",
@@ -155,7 +154,7 @@ const EXTENSIONS: [&str; 4] = [
     "x-kubernetes-validations",
 ];
 
-/// One schema, and those in it.
+/// Normalizes a schema and its subschemas, and drops unknown keywords.
 fn node(schema: &mut Value) {
     let Some(fields) = schema.as_object_mut() else {
         return;
@@ -205,7 +204,7 @@ fn node(schema: &mut Value) {
     });
 }
 
-/// A whole number that was written as a float is written as one.
+/// Converts a float without a fraction, such as `1.0`, to an integer.
 fn whole(value: &mut Value) {
     #[expect(
         clippy::cast_possible_truncation,

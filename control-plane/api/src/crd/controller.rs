@@ -1,7 +1,7 @@
-//! Follows the definitions: gives them their names, serves their kinds, and ends them with their objects.
+//! The CRD controller: accepts names, registers the kinds of established CRDs, and deletes the objects of terminating CRDs.
 //!
-//! One pass looks at all definitions as they are and does what is missing, so that the first pass after a start, one
-//! after a change and one after a failure are the same.
+//! Each reconcile looks at the current state of all CRDs. Startup, a change and a retry after a failure therefore all take the
+//! same code path.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -28,25 +28,25 @@ use crate::{
     status::Failure,
 };
 
-/// Who owns what this writes: the name that the recorded definitions have it under.
+/// The field manager of this controller's writes. It is the name that kube-apiserver uses for the same writes.
 const MANAGER: &str = "kube-apiserver";
-/// How often definitions are looked at again that wait for something.
+/// The requeue delay while a CRD is still terminating or failed to reconcile.
 const AGAIN: Duration = Duration::from_millis(250);
 
-/// What is served of a definition.
+/// A CRD whose kinds are in the registry.
 struct Served {
     resource: Resource,
-    /// What it was made of.
+    /// The UID, generation, deletion state and accepted names of the CRD from which the kinds were built.
     state: String,
-    /// Ends the watches of its kinds.
+    /// Closes the watches on the kinds when it is dropped.
     _replaced: DropGuard,
 }
 
-/// The definitions of a server.
+/// The CRDs that a server serves, and the controller that keeps them registered.
 pub struct Definitions {
     client: Client,
     kind: Arc<Kind>,
-    /// By name of the definition.
+    /// The served CRDs by name.
     served: HashMap<String, Served>,
 }
 
@@ -78,7 +78,7 @@ impl Controller for CrdController {
 }
 
 impl Definitions {
-    /// Serves what was established before; nothing is written yet. `None`: the server does not have the kind.
+    /// Registers the kinds of all established CRDs, without any write. Returns `None` if the server does not serve CRDs.
     pub fn load(server: &Arc<Server>) -> Option<Self> {
         let kind = server.registry().table().find_kind(GROUP, KIND)?.clone();
         let user = UserInfo {
@@ -98,7 +98,7 @@ impl Definitions {
         Some(definitions)
     }
 
-    /// Follows the definitions until `stop`.
+    /// Watches and reconciles the CRDs until `stop` is cancelled.
     pub async fn run(self, stop: CancellationToken) {
         let runtime = self
             .client
@@ -108,7 +108,7 @@ impl Definitions {
         runtime.join().await;
     }
 
-    /// The definitions, the oldest first.
+    /// Lists the CRDs, oldest first.
     fn all(&self) -> Vec<Value> {
         let (listing, _) = self.client.server().store().list_and_watch(&scope());
         let mut definitions = listing
@@ -125,7 +125,7 @@ impl Definitions {
         definitions
     }
 
-    /// Does what is missing; whether something waits.
+    /// Reconciles every CRD, unregisters the deleted ones, and returns whether to requeue.
     async fn pass(&mut self) -> bool {
         let mut definitions = self.all();
         let mut waits = false;
@@ -138,11 +138,11 @@ impl Definitions {
             match outcome {
                 Ok(done) => waits |= !done,
                 Err(failure) => {
-                    // Somebody else was first, or the store is busy: it is looked at again.
+                    // A write conflict or a busy store: the requeue retries it.
                     tracing::debug!(
                         definition = meta::name(&definitions[place]),
                         error = failure.message,
-                        "a definition"
+                        "failed to reconcile CRD, requeueing"
                     );
                     waits = true;
                 }
@@ -167,7 +167,7 @@ impl Definitions {
         waits
     }
 
-    /// Names, conditions and kinds of a definition that stays.
+    /// Updates the accepted names and the conditions of a CRD that is not terminating, and registers its kinds.
     async fn settle(&mut self, definitions: &mut [Value], place: usize) -> Result<(), Failure> {
         let definition = &definitions[place];
         let taken = self.taken(definitions, place);
@@ -182,8 +182,7 @@ impl Definitions {
         Ok(())
     }
 
-    /// The names in the group of a definition that are not its own: those of other definitions, and of kinds that need
-    /// none.
+    /// Returns the names that other CRDs and compiled-in kinds use in the API group of the CRD at `index`.
     fn taken(&self, definitions: &[Value], place: usize) -> names::Taken {
         let group = text(&definitions[place], "/spec/group");
         let mut taken = names::Taken::default();
@@ -211,7 +210,7 @@ impl Definitions {
         taken
     }
 
-    /// Puts the kinds of a definition into the registry, when they are not there as they are to be.
+    /// Registers the kinds of an established CRD, unless the registry is already up to date.
     fn serve(&mut self, definition: &Value) {
         if !is_true(definition, "Established") {
             return;
@@ -233,7 +232,10 @@ impl Definitions {
         }
         let replaced = CancellationToken::new();
         let Some(kinds) = serve::kinds(definition, &replaced) else {
-            tracing::warn!(definition = name, "there is no room for its names");
+            tracing::warn!(
+                definition = name,
+                "failed to serve CRD: the memory limit for CRD names is reached; restart the server to free unused names"
+            );
             return;
         };
         let resource = Resource::new(text(definition, "/spec/group"), text(accepted, "/plural"));
@@ -247,7 +249,7 @@ impl Definitions {
         self.served.insert(name.to_owned(), served);
     }
 
-    /// One step of a definition's end: its objects are deleted, and when none is left it goes itself. Whether it is done.
+    /// Deletes the objects of a terminating CRD, and removes its finalizer once none is left. Returns whether it is done.
     async fn end(&mut self, definition: &Value) -> Result<bool, Failure> {
         self.serve(definition);
         if !meta::finalizers(definition).contains(&FINALIZER) {
@@ -277,12 +279,12 @@ impl Definitions {
         Ok(true)
     }
 
-    /// Deletes the objects of a kind; whether none is left.
+    /// Deletes all objects of a kind, and returns whether none is left.
     async fn empty(&self, definition: &Value, kind: &Arc<Kind>) -> Result<bool, Failure> {
         let store = self.client.server().store();
         let scope = Scope::all(kind.resource());
         let objects = store.list_and_watch(&scope).0.objects;
-        // Since the pass began another process may have ended the definition, and these may be a namesake's objects.
+        // Another replica may have finalized the CRD meanwhile, and these objects may belong to a new CRD of the same name.
         let name = meta::name(definition);
         let stored = store.get(&Key::new(self.kind.resource(), None, name));
         let stored = stored.map(|stored| encode::decode(&stored, &self.kind));
@@ -339,7 +341,7 @@ mod tests {
         let kind = Arc::clone(&registry.table().kinds[0]);
         let store = Store::in_memory(StoreOptions::without_attributes());
         let server = Server::builder(store, registry).build();
-        let definitions = Definitions::load(&server).expect("the kind");
+        let definitions = Definitions::load(&server).expect("the CRD kind is registered");
         let client = &definitions.client;
         let object = json!({"metadata": {"name": "new"}});
         client.add(&kind, None, object).await.expect("an object");

@@ -1,4 +1,4 @@
-//! Versions of one kind without a webhook: the same object, cut to what each version's schema knows.
+//! Conversion between the versions of a CRD with strategy `None`: the object is only pruned to the target version's schema.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -10,19 +10,19 @@ use crate::{
     structural::{Props, default, prune},
 };
 
-/// What is known of one version.
+/// The validation schema and the merge schema of one CRD version.
 pub(super) struct Version {
     pub props: Arc<Props>,
     pub schema: TypeRef,
 }
 
-/// All versions of a definition, seen from one of them.
+/// The conversion between one served version of a CRD and its other versions.
 pub(super) struct Versions {
-    /// `group/version` of the one that is served.
+    /// The `group/version` that is served.
     pub own: String,
-    /// Of the one that is stored.
+    /// The `group/version` that is stored.
     pub storage: String,
-    /// By `group/version`.
+    /// The schemas of all versions, by `group/version`.
     pub all: Arc<BTreeMap<String, Version>>,
 }
 
@@ -43,7 +43,7 @@ impl Conversion for Versions {
         }
     }
 
-    /// The schema may have changed since the object was written.
+    /// Prunes and defaults a stored object again, because the schema may have changed since it was written.
     fn read(&self, object: &mut Value) {
         let written = object["apiVersion"].as_str().unwrap_or_default().to_owned();
         if let Some(version) = self.all.get(&written) {

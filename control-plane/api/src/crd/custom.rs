@@ -1,4 +1,4 @@
-//! What the kinds of definitions do: everything by their schema.
+//! The strategy of custom resources: pruning, defaulting and validation by the CRD's schema.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::{
     structural::{Props, cel::run, check, default, embedded, lists, prune},
 };
 
-/// Where the objects of a kind keep their replicas, as JSON pointers.
+/// The field paths of the scale subresource, as JSON pointers.
 #[derive(Clone, Copy)]
 pub(super) struct Scale {
     pub spec_replicas: &'static str,
@@ -20,18 +20,18 @@ pub(super) struct Scale {
     pub label_selector: Option<&'static str>,
 }
 
-/// The strategy of one version.
+/// The strategy of one version of a custom resource.
 pub(super) struct Custom {
     pub group: &'static str,
     pub plural: &'static str,
     pub props: Arc<Props>,
     pub has_status: bool,
     pub scale: Option<Scale>,
-    /// The definition is being deleted: nothing is created any more.
+    /// Whether the CRD is being deleted, in which case creates are rejected.
     pub ending: bool,
 }
 
-/// Writes `1.0` as 1, as the reference server does.
+/// Converts floats such as `1.0` to integers, as kube-apiserver does.
 fn whole_numbers(value: &mut Value) {
     match value {
         Value::Number(number) if number.is_f64() => {
@@ -79,14 +79,14 @@ impl Strategy for Custom {
             scale.check(new, errors);
         }
         errors.extend(embedded::object(&self.props, new));
-        // What was wrong before may stay wrong.
+        // Ratcheting: duplicate list items are allowed if the old object already had some.
         if old.is_none_or(|old| lists::object(&self.props, old).is_empty()) {
             errors.extend(lists::object(&self.props, new));
         }
         if !self.props.has_rules {
             return;
         }
-        // Rules are for objects that have the form that they count on.
+        // CEL rules assume that the object matches the schema's types and bounds.
         if errors.iter().any(|error| blocks_rules(error.kind)) {
             errors.push(FieldError::invalid(
                 "<nil>",
@@ -98,7 +98,7 @@ impl Strategy for Custom {
         }
     }
 
-    /// The reference server checks a status by itself: its texts have no `status.` before the place.
+    /// kube-apiserver validates a status on its own, so the paths inside its messages have no `status.` prefix.
     fn check_part(&self, part: &str, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
         self.check(new, Some(old), errors);
         for error in errors.iter_mut().filter(|_| part == "status") {
@@ -142,7 +142,7 @@ fn blocks_rules(kind: FieldErrorKind) -> bool {
     )
 }
 
-/// What is at a pointer; or what stands in its way, and what should stand there.
+/// Returns the value at a JSON pointer. The error holds the non-object value on the way and the name of the expected type.
 fn reach<'v>(
     object: &'v Value,
     pointer: &str,
@@ -165,7 +165,7 @@ fn accessor_error(path: &str, found: &Value, wanted: &str) -> String {
 }
 
 impl Scale {
-    /// What the scale subresource could not show.
+    /// Rejects values that the scale subresource could not represent.
     fn check(self, object: &Value, errors: &mut Vec<FieldError>) {
         for pointer in [self.spec_replicas, self.status_replicas] {
             let path = pointer.replace('/', ".");

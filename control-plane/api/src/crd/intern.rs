@@ -1,11 +1,11 @@
-//! Names that live as long as the program. The names of kinds are handed about without counting references; those of
-//! definitions are few, and each is kept once, however often a definition changes.
+//! String interning for CRD names. Kinds hold their names as `&'static str`, without reference counts, so the names from CRDs
+//! are leaked. There are few of them, and each is leaked only once, however often its CRD changes.
 
 use std::{collections::HashSet, sync::OnceLock};
 
 use parking_lot::Mutex;
 
-/// Bytes of names that are kept at most. A definition that would need more is not served.
+/// The maximum number of bytes that are interned. A CRD that would exceed it is not served.
 const MOST: usize = 8 << 20;
 
 #[derive(Default)]
@@ -20,7 +20,7 @@ fn words() -> &'static Mutex<Words> {
     WORDS.get_or_init(Mutex::default)
 }
 
-/// The lasting copy of a name. `None`: there are too many.
+/// Returns the interned copy of a name, or `None` if the size limit is reached.
 pub(super) fn keep(text: &str) -> Option<&'static str> {
     let mut words = words().lock();
     if let Some(kept) = words.single.get(text) {
@@ -32,7 +32,7 @@ pub(super) fn keep(text: &str) -> Option<&'static str> {
     Some(kept)
 }
 
-/// The lasting copy of a list of names.
+/// Returns the interned copy of a list of names, or `None` if the size limit is reached.
 pub(super) fn keep_all(texts: &[&str]) -> Option<&'static [&'static str]> {
     let kept = texts
         .iter()

@@ -1,4 +1,4 @@
-//! The kind CustomResourceDefinition.
+//! The CustomResourceDefinition kind and its strategy.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::{
     status::Failure,
 };
 
-/// The kind, with its merge schema.
+/// Returns the CustomResourceDefinition kind with the given merge schema.
 pub fn kind(schema: Option<TypeRef>) -> Kind {
     Kind {
         short_names: &["crd", "crds"],
@@ -42,7 +42,7 @@ pub fn kind(schema: Option<TypeRef>) -> Kind {
 struct Definition;
 
 impl Definition {
-    /// The version that objects are stored in.
+    /// Returns the name of the storage version.
     fn storage(definition: &Value) -> Option<&str> {
         items(definition, "/spec/versions")
             .iter()
@@ -71,7 +71,7 @@ impl Strategy for Definition {
         new: &mut Value,
         _: &Value,
     ) -> Result<(), Failure> {
-        // Objects may be stored in every version that ever was the one for it.
+        // Objects may remain in any version that has ever been the storage version.
         let Some(storage) = Self::storage(new).map(str::to_owned) else {
             return Ok(());
         };
@@ -118,13 +118,13 @@ impl Strategy for Definition {
         }
     }
 
-    /// The first DELETE only marks it: its objects go first.
+    /// The first DELETE only marks the CRD as terminating, because its objects must be deleted first.
     fn holds_deletion(&self, object: &Value) -> bool {
         !meta::is_terminating(object)
     }
 }
 
-/// `plural.group`: the name that a definition must have.
+/// Returns the name that a CRD must have: `plural.group`.
 pub(super) fn expected_name(definition: &Value) -> String {
     format!(
         "{}.{}",

@@ -1,14 +1,13 @@
-//! CustomResourceDefinitions: kinds that are made while the server runs.
+//! CustomResourceDefinitions (CRDs): kinds that are registered at run time.
 //!
-//! - [`kind`]: the kind CustomResourceDefinition itself, its defaults and rules
-//! - [`complete`]: definitions as the reference server's types would hold them
-//! - [`validation`]: what is wrong with a definition; [`version`] with the parts of one version, [`schema`] with its schemas,
-//!   [`structure`] with their structure, [`validations`] with their rules in CEL
-//! - [`names`]: which names a definition gets, and its conditions
-//! - [`serve`]: the kinds that a definition makes; [`custom`] is what they do, [`convert`] how their versions differ
-//! - [`shape`]: schemas for kinds that are part of a program
-//! - [`intern`]: names that live as long as the program
-//! - [`controller`]: follows the definitions: names, kinds in the registry, the end of a definition
+//! - [`kind`](mod@kind): the CustomResourceDefinition kind; `complete` sets its defaults
+//! - `validation`: CRD validation, with `version` (columns, scale, selectable fields), `schema` (OpenAPI keywords),
+//!   `structure` (structural schema rules) and `validations` (CEL rules)
+//! - `names`: accepted names and conditions
+//! - `serve`: builds the kinds of a CRD; `custom` is their strategy and `convert` their version conversion
+//! - `shape`: schema validation for compiled-in kinds
+//! - `intern`: string interning for names
+//! - `controller`: establishes, registers and finalizes CRDs
 
 mod complete;
 mod controller;
@@ -35,10 +34,10 @@ pub(crate) const VERSION: &str = "v1";
 pub(crate) const PLURAL: &str = "customresourcedefinitions";
 pub(crate) const KIND: &str = "CustomResourceDefinition";
 
-/// Holds a definition until the objects of its kind are gone.
+/// The finalizer that blocks the deletion of a CRD until its objects are deleted.
 const FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
 
-/// The list at a pointer; empty when there is none.
+/// Returns the list at a JSON pointer, or an empty one.
 fn items<'a>(object: &'a Value, pointer: &str) -> &'a [Value] {
     object
         .pointer(pointer)
@@ -47,7 +46,7 @@ fn items<'a>(object: &'a Value, pointer: &str) -> &'a [Value] {
         .unwrap_or_default()
 }
 
-/// The text at a pointer; empty when there is none.
+/// Returns the string at a JSON pointer, or an empty one.
 fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
     object
         .pointer(pointer)
@@ -55,7 +54,7 @@ fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
         .unwrap_or_default()
 }
 
-/// The texts of a list at a pointer.
+/// Returns the strings of the list at a JSON pointer.
 fn texts<'a>(object: &'a Value, pointer: &str) -> Vec<&'a str> {
     items(object, pointer)
         .iter()
@@ -63,14 +62,14 @@ fn texts<'a>(object: &'a Value, pointer: &str) -> Vec<&'a str> {
         .collect()
 }
 
-/// The condition of this type in the status.
+/// Returns the status condition of this type.
 fn condition<'a>(definition: &'a Value, type_: &str) -> Option<&'a Value> {
     items(definition, "/status/conditions")
         .iter()
         .find(|condition| condition["type"] == type_)
 }
 
-/// Whether the condition of this type is True.
+/// Returns whether the condition of this type is True.
 fn is_true(definition: &Value, type_: &str) -> bool {
     condition(definition, type_).is_some_and(|condition| condition["status"] == "True")
 }

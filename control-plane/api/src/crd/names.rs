@@ -1,8 +1,8 @@
-//! Which names a definition gets, and what its conditions say of that.
+//! Computes a CRD's `status.acceptedNames` and its NamesAccepted and Established conditions.
 //!
-//! 1. A name that nobody else in the group has is accepted; one that is taken is not, and the others are all the same.
-//! 2. What was accepted once stays accepted.
-//! 3. A definition all of whose names were accepted is established, and stays so.
+//! 1. A name is accepted unless another kind in the API group uses it. A conflict does not block the CRD's other names.
+//! 2. A name that was accepted stays accepted.
+//! 3. A CRD is established once all its names are accepted, and then stays established.
 
 use std::collections::HashSet;
 
@@ -10,17 +10,17 @@ use serde_json::{Value, json};
 
 use super::{condition, is_true, text, texts};
 
-/// Names that are taken in a group.
+/// The names that are in use in an API group.
 #[derive(Debug, Default)]
 pub(super) struct Taken {
     /// Plurals, singulars and short names.
     pub resources: HashSet<String>,
-    /// Kinds and kinds of lists.
+    /// Kinds and list kinds.
     pub kinds: HashSet<String>,
 }
 
 impl Taken {
-    /// Adds what a definition was given.
+    /// Adds the accepted names of a CRD.
     pub fn add(&mut self, definition: &Value) {
         let names = &definition["status"]["acceptedNames"];
         self.resources.extend(
@@ -39,7 +39,7 @@ impl Taken {
     }
 }
 
-/// The next status of a definition whose group has these names taken, by itself among others.
+/// Returns the new status of a CRD. `taken` holds the names in use in its API group, and may include the CRD's own.
 pub(super) fn status(definition: &Value, taken: &Taken, now: &str) -> Value {
     let (wanted, accepted) = (
         &definition["spec"]["names"],
@@ -127,7 +127,7 @@ fn put(names: &mut Value, field: &str, value: &Value) {
     }
 }
 
-/// Sets a condition. Its time is that of the last change of its status.
+/// Sets a condition. Its `lastTransitionTime` changes only when its status does.
 pub(super) fn set(
     conditions: &mut Vec<Value>,
     type_: &str,
@@ -167,7 +167,7 @@ mod tests {
         json!({"spec": {"names": names}, "status": {"conditions": null, "acceptedNames": {"plural": "", "kind": ""}, "storedVersions": ["v1"]}})
     }
 
-    /// What was recorded of `crd-names-conflict`.
+    /// The expected values come from the recorded scenario `crd-names-conflict`.
     #[test]
     fn names_that_are_taken_are_not_given_again() {
         let mut first = definition("gadgets", "Gadget", &[]);
@@ -203,7 +203,7 @@ mod tests {
                 "NotAccepted"
             );
         }
-        // Its own names are in nobody's way, and nothing changes any more.
+        // A CRD does not conflict with its own names, so its status is stable.
         let again = status(&first, &taken, "2027-01-01T00:00:00Z");
         assert_eq!(again, first["status"]);
     }

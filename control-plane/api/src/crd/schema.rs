@@ -1,4 +1,4 @@
-//! What is wrong with the schema of a definition.
+//! Validation of a CRD's `openAPIV3Schema`.
 
 use std::collections::HashSet;
 
@@ -8,10 +8,10 @@ use serde_json::{Map, Value};
 use super::{items, structure, text, texts, validations};
 use crate::structural::{Additional, Props, check, pattern, prune, read};
 
-/// Schemas nested deeper than this are refused.
+/// Schemas nested deeper than this are rejected.
 const MAX_DEPTH: usize = read::MAX_DEPTH;
 
-/// Checks a schema with everything in it.
+/// Validates a schema with its subschemas, defaults and CEL rules.
 pub(super) fn check(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
     let mark = errors.len();
     let place = Place {
@@ -25,7 +25,7 @@ pub(super) fn check(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
         structure::check(schema, path, errors);
     }
     errors.append(&mut found.errors);
-    // Defaults and rules are judged by a schema that is sound.
+    // Defaults and CEL rules can only be checked against a valid schema.
     if errors.len() == mark {
         let props = read::read(schema);
         defaults(&props, path, true, errors);
@@ -33,19 +33,19 @@ pub(super) fn check(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
     }
 }
 
-/// What is wrong with the parts of a schema.
+/// The errors found in the nodes of a schema.
 #[derive(Default)]
 struct Found {
     errors: Vec<FieldError>,
-    /// It has parts of which nothing can be made.
+    /// Whether the schema uses unsupported keywords, in which case the structural check is skipped.
     unreadable: bool,
 }
 
-/// Where a schema stands.
+/// The position of a node in a schema.
 #[derive(Clone, Copy)]
 struct Place {
     root: bool,
-    /// Within the metadata of an object.
+    /// Whether the node is at or below the `metadata`, `apiVersion` or `kind` of a resource.
     in_metadata: bool,
     depth: usize,
 }
@@ -109,7 +109,7 @@ fn node(schema: &Value, path: &str, place: Place, found: &mut Found) {
     }
 }
 
-/// Parts of JSON Schema that no definition may have. Whether there are some.
+/// Reports the JSON Schema features that CRDs do not support, and returns whether there were any.
 fn unsupported(fields: &Map<String, Value>, path: &str, errors: &mut Vec<FieldError>) -> bool {
     let mark = errors.len();
     for name in [
@@ -142,7 +142,7 @@ fn unsupported(fields: &Map<String, Value>, path: &str, errors: &mut Vec<FieldEr
     errors.len() > mark
 }
 
-/// What may not stand where it does.
+/// Reports the keywords that are forbidden in this position or combination.
 fn misplaced(fields: &Map<String, Value>, path: &str, place: Place, errors: &mut Vec<FieldError>) {
     if fields.get("uniqueItems").is_some_and(|set| *set == true) {
         errors.push(FieldError::forbidden(
@@ -182,7 +182,7 @@ fn misplaced(fields: &Map<String, Value>, path: &str, place: Place, errors: &mut
     }
 }
 
-/// Types, patterns and flags.
+/// Validates `type`, `pattern` and `x-kubernetes-preserve-unknown-fields`.
 fn plain(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
     const TYPES: [&str; 6] = ["array", "boolean", "integer", "number", "object", "string"];
     let type_ = text(schema, "/type");
@@ -210,7 +210,7 @@ fn plain(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
     }
 }
 
-/// A field that only makes sense with one type.
+/// Checks that the schema has the type that `field` requires, and returns whether it does.
 fn needs_type(
     schema: &Value,
     path: &str,
@@ -341,7 +341,7 @@ fn map_list(schema: &Value, keys: &[&str], path: &str, errors: &mut Vec<FieldErr
     }
 }
 
-/// An element without its keys could not be told from others.
+/// Checks that every item of a map list is sure to have its keys, without which it could not be identified.
 fn map_keys(schema: &Value, keys: &[&str], path: &str, errors: &mut Vec<FieldError>) {
     nullable_items(schema, path, "map", errors);
     let element = &schema["items"];
@@ -366,7 +366,7 @@ fn map_keys(schema: &Value, keys: &[&str], path: &str, errors: &mut Vec<FieldErr
     }
 }
 
-/// Defaults fit their own schema.
+/// Validates each default against its own schema.
 fn defaults(props: &Props, path: &str, root: bool, errors: &mut Vec<FieldError>) {
     if let Some(default) = &props.default {
         let place = format!("{path}.default");

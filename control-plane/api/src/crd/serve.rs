@@ -1,4 +1,4 @@
-//! The kinds that a definition makes: one for each version that is served.
+//! Builds the kinds of a CRD, one for each served version.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -21,11 +21,11 @@ use crate::{
     structural::read,
 };
 
-/// What the age column of a kind without columns of its own says of itself.
+/// The description of the Age column, which a CRD without `additionalPrinterColumns` gets.
 const AGE: &str = "CreationTimestamp is a timestamp representing the server time when this object was created. It is not guaranteed to be set in happens-before order across separate operations. Clients may not set this value. It is represented in RFC3339 form and is in UTC.\n\nPopulated by the system. Read-only. Null for lists. More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#metadata";
 
-/// The kinds of a definition whose names were accepted. `None`: there is no room for its names.
-/// `replaced` is cancelled when they are to go.
+/// Returns the kinds of a CRD whose names were accepted, or `None` if the limit on interned names is reached.
+/// The caller cancels `replaced` when it replaces or unregisters the kinds.
 pub(super) fn kinds(definition: &Value, replaced: &CancellationToken) -> Option<Vec<Kind>> {
     let spec = &definition["spec"];
     let group = text(spec, "/group");
@@ -47,7 +47,7 @@ pub(super) fn kinds(definition: &Value, replaced: &CancellationToken) -> Option<
         .find(|version| version["storage"] == true)
         .map(|version| format!("{group}/{}", text(version, "/name")))
         .unwrap_or_default();
-    // Before the first change of its spec, a definition with one version has nothing to convert.
+    // A CRD with one version needs no conversion until its spec changes for the first time.
     let converts = versions.len() > 1 || definition["metadata"]["generation"] != 1;
     versions
         .iter()
@@ -184,7 +184,7 @@ fn columns(version: &Value) -> Vec<Column> {
         .collect()
 }
 
-/// What users of a deprecated version are told; by default which version to use instead: the newest one.
+/// Returns the warning of a deprecated version. The default one recommends the newest version that is not deprecated.
 fn deprecation(definition: &Value, version: &Value) -> Option<Arc<str>> {
     if version["deprecated"] != true {
         return None;

@@ -1,27 +1,27 @@
-//! Structural schemas for kinds that are part of a program.
+//! Structural schema validation for compiled-in kinds.
 
 use evenkeel_shared::field::FieldError;
 use serde_json::Value;
 
 use crate::structural::{Props, cel::run, check, read};
 
-/// A structural schema that values can be held against.
+/// A structural schema against which objects can be validated.
 #[derive(Debug)]
 pub struct Schema(Props);
 
 impl Schema {
-    /// Reads an `openAPIV3Schema`.
+    /// Parses an `openAPIV3Schema`.
     pub fn read(schema: &Value) -> Self {
         Self(read::read(schema))
     }
 
-    /// What is wrong with an object, in the words that the kinds of definitions use.
+    /// Validates an object, with the same error messages as for custom resources.
     pub fn check(&self, object: &Value) -> Vec<FieldError> {
         check::object(&self.0, object, None)
     }
 
-    /// Which rules in CEL an object does not keep, or its change when there is an older state. For objects in which
-    /// [`check`](Self::check) finds nothing.
+    /// Evaluates the CEL validation rules, including the transition rules if there is an `old` object. Call it only for objects
+    /// that pass [`check`](Self::check).
     pub fn check_rules(&self, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         run::object(&self.0, new, old)
     }

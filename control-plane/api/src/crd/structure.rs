@@ -1,12 +1,12 @@
-//! Whether a schema is structural: every place has a type, and what says which values are allowed (`allOf`, `not`, …)
-//! says nothing of the structure.
+//! Checks that a schema is structural: every node has a type, and the logical junctors (`allOf`, `anyOf`, `oneOf`, `not`) only
+//! restrict values and do not define structure.
 
 use evenkeel_shared::field::FieldError;
 use serde_json::{Map, Value};
 
 use super::{items, text};
 
-/// What a schema describes.
+/// The position of a schema node: the root, an array item or an object field.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Level {
     Root,
@@ -14,7 +14,7 @@ enum Level {
     Field,
 }
 
-/// Checks a schema with everything in it.
+/// Checks a schema and its subschemas.
 pub(super) fn check(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
     let mut found = Vec::new();
     node(schema, path, Level::Root, 0, &mut found);
@@ -121,7 +121,7 @@ fn invariants(schema: &Value, path: &str, level: Level, errors: &mut Vec<FieldEr
     }
 }
 
-/// What may be said of the fields that every object has.
+/// Checks the restrictions on the schemas of `apiVersion`, `kind` and `metadata`.
 fn metadata(schema: &Value, path: &str, level: Level, errors: &mut Vec<FieldError>) {
     const ALLOWED: [&str; 3] = ["type", "description", "properties"];
     if level != Level::Root && !is_set(schema, "x-kubernetes-embedded-resource") {
@@ -165,7 +165,7 @@ fn metadata(schema: &Value, path: &str, level: Level, errors: &mut Vec<FieldErro
     }
 }
 
-/// Elements of sets are compared as a whole.
+/// Checks that the items of a set are atomic, because they are compared as a whole.
 fn set_items(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
     if schema["x-kubernetes-list-type"] != "set" {
         return;
@@ -176,7 +176,7 @@ fn set_items(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
         "array" => ("x-kubernetes-list-type", &element["x-kubernetes-list-type"]),
         _ => return,
     };
-    // A list of which nothing is said is atomic.
+    // A list without `x-kubernetes-list-type` is atomic.
     if *kind != "atomic" && !(field == "x-kubernetes-list-type" && kind.is_null()) {
         errors.push(FieldError::invalid(
             format!("{path}.items.{field}"),
@@ -186,7 +186,7 @@ fn set_items(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
     }
 }
 
-/// The parts that say which values are allowed. Those of the root speak only of what the schema describes.
+/// Checks the logical junctors of a node. At the root they may only refer to fields that the schema specifies.
 fn values(schema: &Value, path: &str, level: Level, errors: &mut Vec<FieldError>) {
     let around = (level == Level::Root).then_some((schema, path));
     let int_or_string = is_set(schema, "x-kubernetes-int-or-string");
@@ -195,7 +195,7 @@ fn values(schema: &Value, path: &str, level: Level, errors: &mut Vec<FieldError>
     });
 }
 
-/// Calls `look` with each schema that is joined to this one, and its path.
+/// Calls `visit` with each subschema of `allOf`, `anyOf`, `oneOf` and `not`, and its path.
 fn junctors(schema: &Value, path: &str, look: &mut dyn FnMut(&Value, &str)) {
     for name in ["allOf", "anyOf", "oneOf"] {
         for (index, child) in items(schema, &format!("/{name}")).iter().enumerate() {
@@ -207,7 +207,7 @@ fn junctors(schema: &Value, path: &str, look: &mut dyn FnMut(&Value, &str)) {
     }
 }
 
-/// One of them: it may not describe structure, and speaks only of what the schema `around` it describes, where there is one.
+/// Checks a junctor's subschema. It must not define structure, and may only refer to fields that `enclosing` specifies, if given.
 fn value(
     around: Option<(&Value, &str)>,
     int_or_string: bool,
@@ -275,7 +275,7 @@ fn value(
     });
 }
 
-/// Whether a type is one of the two of an integer or a string, where they belong.
+/// Returns whether a type is part of `anyOf: [{type: integer}, {type: string}]`, which int-or-string allows.
 fn is_either(kind: &Value, path: &str) -> bool {
     (kind == "integer" && path.ends_with(".anyOf[0]"))
         || (kind == "string" && path.ends_with(".anyOf[1]"))

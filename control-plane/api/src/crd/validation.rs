@@ -1,7 +1,7 @@
-//! What is wrong with a definition, in the words of the reference server.
+//! CRD validation, with kube-apiserver's error messages.
 //!
-//! What all versions have in common is named once, at the place where the reference server's own type has it
-//! (`spec.validation`), and what differs by version.
+//! A field that is identical in all versions is reported once, at its path in kube-apiserver's internal type (such as
+//! `spec.validation`). A field that differs is reported per version.
 
 use std::collections::HashSet;
 
@@ -13,18 +13,18 @@ use serde_json::{Value, json};
 
 use super::{is_true, items, kind::expected_name, schema, text, version};
 
-/// Bytes of a deprecation warning.
+/// The maximum length of a deprecation warning in bytes.
 const MAX_WARNING: usize = 256;
-/// Versions of a definition. The reference server has no such limit, but each is a kind with documents of its own.
+/// The maximum number of versions. kube-apiserver has no such limit, but each version is a kind with its own OpenAPI document.
 const MAX_VERSIONS: usize = 128;
 
-/// With too many versions nothing else is judged: some rules compare each of them with all others.
+/// Checks the number of versions. Callers stop at this error, because some checks are quadratic in that number.
 fn too_many_versions(definition: &Value) -> Option<FieldError> {
     let count = items(definition, "/spec/versions").len();
     (count > MAX_VERSIONS).then(|| FieldError::too_many("spec.versions", count, MAX_VERSIONS))
 }
 
-/// Of a new definition.
+/// Validates a new CRD.
 pub(super) fn create(definition: &Value) -> Vec<FieldError> {
     if let Some(error) = too_many_versions(definition) {
         return vec![error];
@@ -44,7 +44,7 @@ pub(super) fn create(definition: &Value) -> Vec<FieldError> {
     errors
 }
 
-/// Groups of Kubernetes' own take a definition only with a word of why.
+/// Requires the API approval annotation on CRDs in the protected groups `k8s.io` and `kubernetes.io`.
 fn approval(definition: &Value, errors: &mut Vec<FieldError>) {
     const ANNOTATION: &str = "api-approved.kubernetes.io";
     let group = text(definition, "/spec/group");
@@ -73,7 +73,7 @@ fn approval(definition: &Value, errors: &mut Vec<FieldError>) {
     }
 }
 
-/// Of a change. What did not change is not judged again.
+/// Validates an update. An unchanged spec is not validated again.
 pub(super) fn update(new: &Value, old: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let mut immutable = |path: &str| {
@@ -187,7 +187,7 @@ fn spec(spec: &Value, errors: &mut Vec<FieldError>) {
     if strategy.is_empty() {
         errors.push(FieldError::required("spec.conversion.strategy", ""));
     } else if strategy != "None" {
-        // Webhooks would have to be called by this server, which calls nobody.
+        // This server does not call webhooks, so it rejects the `Webhook` strategy.
         let known: &[&str] = if strategy == "Webhook" {
             &["None"]
         } else {
@@ -292,7 +292,7 @@ fn versions(spec: &Value, errors: &mut Vec<FieldError>) {
     }
     let first = versions.first().map(|version| text(version, "/name"));
     if let Some((name, why)) = first.and_then(|name| Some((name, names::letter_label(name)?))) {
-        // An old field that is the first version's name.
+        // The legacy field `spec.version` holds the name of the first version.
         errors.push(FieldError::invalid("spec.version", &name.into(), &why));
     }
     each(spec, "schema", "validation", &mut |path, validation, _| {
@@ -339,7 +339,7 @@ fn versions(spec: &Value, errors: &mut Vec<FieldError>) {
     );
 }
 
-/// The versions as the reference server prints its own type of them: what is the same in all of them is not there.
+/// Formats the versions as kube-apiserver prints its internal type, in which fields common to all versions are null.
 fn shown(spec: &Value) -> String {
     let versions = items(spec, "/versions").iter().map(|version| {
         let own = |field: &str| {
@@ -364,7 +364,7 @@ fn shown(spec: &Value) -> String {
     format!("[{}]", versions.collect::<Vec<_>>().join(","))
 }
 
-/// Looks at a field of all versions: once when it is the same in all of them, at its place in the spec.
+/// Calls `visit` with a field of each version, or once with the path `spec.<common>` if it is the same in all versions.
 fn each(spec: &Value, field: &str, common: &str, look: &mut dyn FnMut(&str, &Value, &Value)) {
     let versions = items(spec, "/versions");
     let Some(first) = versions.first() else {

@@ -1,4 +1,4 @@
-//! What is wrong with the rules of a schema (`x-kubernetes-validations`).
+//! Validation of the CEL rules in a CRD's schema (`x-kubernetes-validations`).
 
 use evenkeel_shared::{
     field::{FieldError, FieldErrorKind},
@@ -18,7 +18,7 @@ use crate::structural::{
 };
 
 const FIELD: &str = "x-kubernetes-validations";
-/// The reasons that a rule may give, in order.
+/// The values that a rule's `reason` may have, sorted.
 const REASONS: [&str; 4] = [
     "FieldValueDuplicate",
     "FieldValueForbidden",
@@ -26,7 +26,7 @@ const REASONS: [&str; 4] = [
     "FieldValueRequired",
 ];
 
-/// Checks the rules of a schema and of those in it.
+/// Validates the rules of a schema and of its subschemas.
 pub(super) fn check(schema: &Value, props: &Props, path: &str, errors: &mut Vec<FieldError>) {
     let place = Place {
         root: true,
@@ -81,7 +81,7 @@ impl Costs {
         }
         self.rules.sort_by_key(|(cost, _)| std::cmp::Reverse(*cost));
         let why = "contributed to estimated rule cost total exceeding cost limit for entire OpenAPIv3 schema";
-        // What is a hundredth of the whole at least.
+        // Name only the rules that cost at least a hundredth of the limit.
         self.rules.retain(|(cost, _)| *cost >= SCHEMA_LIMIT / 100);
         for (_, rule) in self.rules.into_iter().take(NAMED) {
             errors.push(FieldError::forbidden(rule, why));
@@ -92,13 +92,13 @@ impl Costs {
     }
 }
 
-/// Where a schema stands.
+/// The position of a node in a schema.
 #[derive(Clone)]
 struct Place {
     root: bool,
-    /// How many values of it an object has at most; `None`: a list or map above it has no bound.
+    /// The maximum number of values of this node in one object, or `None` if an enclosing list or map is unbounded.
     count: Option<u64>,
-    /// The list whose elements cannot be told apart from one state of the object to the next.
+    /// The path of the outermost enclosing list without keys. Its items cannot be matched with old ones, so `oldSelf` is invalid.
     without_old: Option<String>,
 }
 
@@ -213,7 +213,7 @@ fn one(
     });
 }
 
-/// What can be said of the texts of a rule without reading them.
+/// Validates the fields of a rule without compiling its expressions.
 fn texts(rule: &Value, path: &str, errors: &mut Vec<FieldError>) {
     let (condition, message) = (text(rule, "/rule"), text(rule, "/message"));
     let has_line_breaks = |text: &str| text.trim().contains(['\n', '\r']);
@@ -265,7 +265,7 @@ fn texts(rule: &Value, path: &str, errors: &mut Vec<FieldError>) {
     }
 }
 
-/// Whether a path names a field that the schema has.
+/// Returns whether a `fieldPath` names a field of the schema.
 fn leads_somewhere(path: &str, props: &Props) -> bool {
     let parsed = JsonPath::parse(path).ok();
     let fields = parsed.as_ref().and_then(JsonPath::fields);

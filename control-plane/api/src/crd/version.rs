@@ -1,4 +1,4 @@
-//! What is wrong with the parts of one version: its columns, its scale and its selectable fields.
+//! Validation of a CRD version's printer columns, scale subresource and selectable fields.
 
 use std::collections::HashSet;
 
@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::text;
 use crate::structural::{JsonType, Props, read};
 
-/// Selectable fields of a version.
+/// The maximum number of selectable fields per version.
 const MAX_SELECTABLE: usize = 8;
 
 pub(super) fn column(column: &Value, path: &str, errors: &mut Vec<FieldError>) {
@@ -62,7 +62,7 @@ pub(super) fn column(column: &Value, path: &str, errors: &mut Vec<FieldError>) {
     }
 }
 
-/// Paths begin with a dot.
+/// Checks that a JSONPath starts with a dot.
 fn dotted(path: &str) -> Result<(), String> {
     if path.is_empty() {
         Err("must not be empty".into())
@@ -148,7 +148,7 @@ pub(super) fn selectable(
     }
 }
 
-/// Whether a path of fields leads to something that can be compared as text.
+/// Checks that a path names a string, boolean or integer field, which a field selector can compare.
 fn leads_to_scalar(path: &str, props: &Props) -> Result<(), String> {
     dotted(path)?;
     let parsed = JsonPath::parse(path).map_err(|why| format!("is an invalid path: {why}"))?;

@@ -1,7 +1,7 @@
-//! The bytes that the store keeps and that go on the wire.
+//! The JSON encoding of objects, which is the same in the store and on the wire.
 //!
-//! Every stored object begins `{"apiVersion":"…","kind":"…","metadata":{`. So the items of a list of a built-in kind,
-//! which carry neither, are a slice of the stored bytes, and an object in another version differs in its head alone.
+//! Every stored object begins with `{"apiVersion":"…","kind":"…","metadata":{`. List items of built-in kinds have no
+//! `apiVersion` or `kind`, so they are a slice of the stored bytes. Serving another version only replaces this prefix.
 
 use std::{cell::Cell, sync::Arc};
 
@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 use super::meta;
 use crate::kind::{Conversion, Kind, Registry};
 
-/// `{"apiVersion":"v1","kind":"Secret",`: how every object of a kind begins.
+/// Returns the prefix of every encoded object of a kind, such as `{"apiVersion":"v1","kind":"Secret",`.
 pub fn head(kind: &Kind) -> String {
     head_of(&kind.api_version(), kind.kind)
 }
@@ -22,12 +22,12 @@ fn head_of(api_version: &str, kind: &str) -> String {
     format!("{{\"apiVersion\":\"{api_version}\",\"kind\":\"{kind}\",")
 }
 
-/// Encodes an object for the store. `metadata.resourceVersion` is left out: the commit knows it.
+/// Encodes an object for the store, without `metadata.resourceVersion`, which the store inserts on commit.
 pub fn encode(object: &Value, kind: &Kind) -> Body {
     encode_sparse(object, kind, &[])
 }
 
-/// The same for what came of [`decode_sparse`]. Strings at these paths are JSON that this server wrote.
+/// Encodes an object from [`decode_sparse`]. Strings at the `verbatim` paths are JSON that this server wrote, and are copied.
 pub(crate) fn encode_sparse(object: &Value, kind: &Kind, verbatim: &[Path]) -> Body {
     match &kind.conversion {
         None => encode_as(object, kind, &head(kind), verbatim),
@@ -41,11 +41,11 @@ pub(crate) fn encode_sparse(object: &Value, kind: &Kind, verbatim: &[Path]) -> B
 }
 
 thread_local! {
-    /// Where objects are encoded. Growing a new buffer for each, and cutting it to size, costs more than one copy.
+    /// The encoding buffer. One copy out of it is cheaper than growing and shrinking a new buffer for each object.
     static SCRATCH: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// A thread keeps no larger one.
+/// The capacity in bytes above which a thread does not keep its buffer.
 const LARGEST_SCRATCH: usize = 64 * 1024;
 
 fn encode_as(object: &Value, kind: &Kind, head: &str, verbatim: &[Path]) -> Body {
@@ -126,11 +126,11 @@ fn write_sparse(json: &mut Vec<u8>, value: &Value, verbatim: &[Path]) {
 }
 
 fn write(json: &mut Vec<u8>, value: &impl serde::Serialize) {
-    // Writing a Value into memory has no way to fail: its keys are text and its numbers are finite.
+    // Serializing a Value into memory cannot fail: its keys are strings and its numbers are finite.
     let _ = serde_json::to_writer(json, value);
 }
 
-/// What selectors look at.
+/// Returns the labels and fields that selectors match against.
 pub fn attributes(object: &Value, kind: &Kind) -> Attributes {
     let labels = meta::metadata(object)
         .and_then(|metadata| metadata.get("labels"))
@@ -163,7 +163,7 @@ pub fn attributes(object: &Value, kind: &Kind) -> Attributes {
     }
 }
 
-/// The text of a dotted path; empty when there is nothing.
+/// Returns the value at a dotted path as a string, or an empty string if it is absent or null.
 pub(crate) fn field(object: &Value, path: &str) -> String {
     let value = path
         .split('.')
@@ -175,7 +175,7 @@ pub(crate) fn field(object: &Value, path: &str) -> String {
     }
 }
 
-/// What the store needs to know of objects that it loads from disk.
+/// Returns the function with which the store computes the selector attributes of objects that it loads from disk.
 pub fn attributes_of(registry: Arc<Registry>) -> evenkeel_store::AttributesOf {
     Arc::new(move |resource: &Resource, json: &[u8]| {
         let table = registry.table();
@@ -189,13 +189,13 @@ pub fn attributes_of(registry: Arc<Registry>) -> evenkeel_store::AttributesOf {
     })
 }
 
-/// A stored object as a value, in the version of `kind`. What the store holds was encoded by this server; anything else
-/// there is a damaged store and reads as `null`.
+/// Decodes a stored object in the version of `kind`. The store holds only what this server encoded, so invalid JSON means
+/// corruption, and decodes as `null`.
 pub fn decode(object: &Object, kind: &Kind) -> Value {
     decode_sparse(object, kind, &[])
 }
 
-/// The same, with what is at these paths as strings of JSON.
+/// Decodes like [`decode`], but leaves the values at the `verbatim` paths unparsed, as strings of JSON.
 pub(crate) fn decode_sparse(object: &Object, kind: &Kind, verbatim: &[Path]) -> Value {
     let mut value = parse(&object.json, verbatim).map_or(Value::Null, |parsed| parsed.value);
     if let Some(conversion) = conversion_on_read(kind) {
@@ -210,15 +210,14 @@ pub(crate) fn decode_sparse(object: &Object, kind: &Kind, verbatim: &[Path]) -> 
     value
 }
 
-/// The conversion of a kind whose stored objects may differ from what it serves.
+/// Returns the conversion of a kind whose stored objects may differ from the served ones.
 fn conversion_on_read(kind: &Kind) -> Option<&dyn Conversion> {
     kind.conversion
         .as_deref()
         .filter(|conversion| conversion.changes_what_is_read())
 }
 
-/// A stored object as the version of `kind` has it: the same one, unless that may differ in more than its
-/// `apiVersion`.
+/// Converts a stored object to the version of `kind`. Returns the same object if at most its `apiVersion` would differ.
 pub fn served(object: &Arc<Object>, kind: &Kind) -> Arc<Object> {
     if conversion_on_read(kind).is_none() {
         return Arc::clone(object);
@@ -231,7 +230,7 @@ pub fn served(object: &Arc<Object>, kind: &Kind) -> Arc<Object> {
     Arc::new(served)
 }
 
-/// A stored object's bytes in the version of `kind`: the stored bytes themselves when that is the stored version.
+/// Returns a stored object's bytes in the version of `kind`, without copying if that is the storage version.
 pub fn in_version(object: &Arc<Object>, kind: &Kind) -> Bytes {
     let (object, head) = (served(object, kind), head(kind));
     if object.json.starts_with(head.as_bytes()) {
@@ -244,7 +243,7 @@ pub fn in_version(object: &Arc<Object>, kind: &Kind) -> Bytes {
     json.freeze()
 }
 
-/// A stored object's bytes behind `apiVersion` and `kind`: `"metadata":{…`.
+/// Returns a stored object's bytes after `apiVersion` and `kind`, starting at `"metadata":{`.
 pub fn tail(object: &Object) -> &[u8] {
     const METADATA: &[u8] = b"\"metadata\":{";
     let place = object

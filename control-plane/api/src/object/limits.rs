@@ -1,4 +1,4 @@
-//! How large and how deep an object may be. A request's body has limits, but patches and defaults make more than they are given.
+//! Size and depth limits of objects. Request bodies are limited too, but patches and defaults can produce larger objects.
 
 use evenkeel_shared::json::{
     limits::{Extent, MAX_DEPTH, MAX_WEIGHT, VALUE_WEIGHT},
@@ -9,14 +9,14 @@ use serde_json::Value;
 
 use crate::status::Failure;
 
-/// The levels that managedFields have in addition to the fields that they name.
+/// The nesting levels that managedFields add to the depth of the fields that they list.
 const OWNERS_DEPTH: usize = 8;
 
-/// Refuses an object that could not be read back, and one that a client makes too large. One that is so already may shrink.
+/// Rejects an object that could not be decoded again, or that a client makes too large. An oversized object may still shrink.
 pub(crate) fn check(new: &Value, old: Option<&Value>, by_client: bool) -> Result<(), Failure> {
     let too_large = |why| Failure::new(StatusCode::PAYLOAD_TOO_LARGE, "RequestEntityTooLarge", why);
     let mut weight = 0;
-    // The metadata last: its managedFields are as deep as the field that is to blame.
+    // Check metadata last, so that the error names the deep field and not the managedFields that mirror it.
     let fields = new.as_object().into_iter().flatten();
     let others = fields.clone().filter(|(name, _)| *name != "metadata");
     for (name, value) in others.chain(fields.filter(|(name, _)| *name == "metadata")) {
@@ -37,7 +37,7 @@ pub(crate) fn check(new: &Value, old: Option<&Value>, by_client: bool) -> Result
     let grows = || old.is_none_or(|old| Extent::of(new).weight() > Extent::of(old).weight());
     if by_client && weight > MAX_WEIGHT && grows() {
         return Err(too_large(format!(
-            "the object may not take more than {MAX_WEIGHT} bytes with its defaults, counting {VALUE_WEIGHT} for each value"
+            "the object may not be larger than {MAX_WEIGHT} bytes after defaulting, counting {VALUE_WEIGHT} extra bytes per JSON value"
         )));
     }
     Ok(())

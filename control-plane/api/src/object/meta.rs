@@ -2,18 +2,18 @@
 
 use serde_json::{Map, Value};
 
-/// `metadata` of an object, or nothing when it has none.
+/// Returns an object's `metadata`, if it has any.
 pub fn metadata(object: &Value) -> Option<&Map<String, Value>> {
     object.get("metadata").and_then(Value::as_object)
 }
 
-/// `metadata` of an object, made when it is absent or no object.
+/// Returns an object's `metadata`, after creating it if it is absent or not an object.
 pub fn metadata_mut(object: &mut Value) -> &mut Map<String, Value> {
     if !object.is_object() {
         *object = Value::Object(Map::new());
     }
     let Value::Object(fields) = object else {
-        unreachable!("made an object just now")
+        unreachable!("set to an object above")
     };
     let metadata = fields
         .entry("metadata")
@@ -23,11 +23,11 @@ pub fn metadata_mut(object: &mut Value) -> &mut Map<String, Value> {
     }
     match metadata {
         Value::Object(metadata) => metadata,
-        _ => unreachable!("made an object just now"),
+        _ => unreachable!("set to an object above"),
     }
 }
 
-/// A text field of `metadata`; empty when absent.
+/// Returns a string field of `metadata`, or an empty string.
 pub fn text<'a>(object: &'a Value, field: &str) -> &'a str {
     metadata(object)
         .and_then(|metadata| metadata.get(field))
@@ -35,32 +35,32 @@ pub fn text<'a>(object: &'a Value, field: &str) -> &'a str {
         .unwrap_or_default()
 }
 
-/// `metadata.name`; empty when it has none.
+/// Returns `metadata.name`, or an empty string.
 pub fn name(object: &Value) -> &str {
     text(object, "name")
 }
 
-/// `metadata.namespace`; empty when it has none.
+/// Returns `metadata.namespace`, or an empty string.
 pub fn namespace(object: &Value) -> &str {
     text(object, "namespace")
 }
 
-/// `metadata.uid`; empty when it has none.
+/// Returns `metadata.uid`, or an empty string.
 pub fn uid(object: &Value) -> &str {
     text(object, "uid")
 }
 
-/// `metadata.resourceVersion`; empty when it has none.
+/// Returns `metadata.resourceVersion`, or an empty string.
 pub fn resource_version(object: &Value) -> &str {
     text(object, "resourceVersion")
 }
 
-/// Whether it is being deleted.
+/// Returns whether the object has a `deletionTimestamp`.
 pub fn is_terminating(object: &Value) -> bool {
     !text(object, "deletionTimestamp").is_empty()
 }
 
-/// The finalizers, in order.
+/// Returns the finalizers in order.
 pub fn finalizers(object: &Value) -> Vec<&str> {
     list(object, "finalizers")
         .iter()
@@ -68,7 +68,7 @@ pub fn finalizers(object: &Value) -> Vec<&str> {
         .collect()
 }
 
-/// A list field of `metadata`; empty when absent.
+/// Returns a list field of `metadata`, or an empty list.
 pub fn list<'a>(object: &'a Value, field: &str) -> &'a [Value] {
     metadata(object)
         .and_then(|metadata| metadata.get(field))
@@ -87,7 +87,7 @@ pub fn remove(object: &mut Value, field: &str) {
     metadata_mut(object).remove(field);
 }
 
-/// Puts `from`'s field into `into`, absent when it is absent there.
+/// Copies a `metadata` field from `from` to `into`, or removes it from `into` if `from` lacks it.
 pub fn copy(into: &mut Value, from: &Value, field: &str) {
     match metadata(from).and_then(|metadata| metadata.get(field)) {
         Some(value) => set(into, field, value.clone()),
@@ -95,7 +95,7 @@ pub fn copy(into: &mut Value, from: &Value, field: &str) {
     }
 }
 
-/// Replaces the finalizers; none at all removes the field.
+/// Replaces the finalizers. An empty list removes the field.
 pub fn set_finalizers(object: &mut Value, finalizers: Vec<Value>) {
     if finalizers.is_empty() {
         remove(object, "finalizers");
@@ -104,8 +104,8 @@ pub fn set_finalizers(object: &mut Value, finalizers: Vec<Value>) {
     }
 }
 
-/// `metadata` fields that mean the same absent and empty are left out, as the reference server does. An empty list of
-/// managedFields does not: it asks to forget all owners.
+/// Drops `selfLink` and the empty `omitempty` fields of `metadata`, as kube-apiserver does. An empty managedFields list is
+/// kept, because it requests a reset of field ownership.
 pub fn drop_empty(object: &mut Value) {
     const OMITTED: [&str; 11] = [
         "annotations",
@@ -132,7 +132,7 @@ pub fn drop_empty(object: &mut Value) {
     });
 }
 
-/// Whether two values differ in at most these fields, which either may lack.
+/// Returns whether two objects are equal apart from the top-level fields in `but`, which either may lack.
 pub fn same_but(new: &Value, old: &Value, but: &[&str]) -> bool {
     let (Value::Object(new), Value::Object(old)) = (new, old) else {
         return new == old;

@@ -1,12 +1,11 @@
-//! Objects as JSON values: their metadata, their encoding for the store, and their checks. Pure.
+//! Pure functions on objects as JSON values: metadata access, encoding and validation.
 //!
 //! - [`meta`]: reading and writing `metadata`
-//! - [`encode`]: the bytes that the store keeps
-//! - [`evenkeel_shared::json::parse`]: from text to a value
-//! - [`limits`]: how large and how deep it may be
-//! - [`names`]: which names are allowed
-//! - [`validate`](mod@validate): what is checked of every object, whatever its kind
-//! - [`typed`]: the types of the metadata fields, as a decoder sees them
+//! - [`encode`]: the stored JSON encoding
+//! - [`limits`]: size and depth limits
+//! - [`names`]: name validation and `generateName`
+//! - [`validate`](mod@validate): the ObjectMeta validation that applies to every kind
+//! - [`typed`]: type checks of the metadata fields
 
 pub mod encode;
 pub mod limits;

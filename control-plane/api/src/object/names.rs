@@ -1,25 +1,25 @@
-//! Which names objects may have.
+//! Validation and generation of object names.
 
 use evenkeel_shared::validate::names;
 use rand::RngExt;
 
 use crate::kind::NameRule;
 
-/// What a server appends to a `generateName`, in bytes.
+/// The length in bytes of the random suffix that is appended to a `generateName`.
 pub const SUFFIX: usize = 5;
 
-/// What is wrong with a name, in the reference server's words. `prefix`: a `generateName`, which may end in a dash.
+/// Validates a name and returns kube-apiserver's messages. With `prefix` it is a `generateName`, which may end in a dash.
 pub fn check(rule: NameRule, name: &str, prefix: bool) -> Vec<String> {
     match rule {
         NameRule::DnsSubdomain => names::subdomain(&masked(name, prefix)),
         NameRule::DnsLabel => names::dns_label(&masked(name, prefix)),
-        // A letter follows a prefix.
+        // A prefix is validated as if the suffix had been appended.
         NameRule::PathSegment if prefix => names::path_segment(&format!("{name}a")),
         NameRule::PathSegment => names::path_segment(name),
     }
 }
 
-/// A prefix that ends in a dash is fine when a letter follows.
+/// Replaces the trailing dash of a prefix with a letter, because the suffix will follow it.
 fn masked(name: &str, prefix: bool) -> String {
     match name.strip_suffix('-') {
         Some(head) if prefix && !head.is_empty() => format!("{head}a"),
@@ -27,7 +27,7 @@ fn masked(name: &str, prefix: bool) -> String {
     }
 }
 
-/// Five characters without vowels and look-alikes, as the reference server appends them.
+/// Returns a random suffix of five characters without vowels or look-alikes, as kube-apiserver does.
 pub fn suffix() -> String {
     const LETTERS: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
     let mut random = rand::rng();

@@ -33,8 +33,8 @@ const FIELDS: [(&str, Type); 15] = [
     ("uid", Type::Text),
 ];
 
-/// Checks the types of `metadata` and drops what is unknown there or `null`; the names of what was unknown come back,
-/// or what does not decode.
+/// Checks the types of the `metadata` fields, and drops unknown and null ones. Returns the paths of the unknown fields, or an
+/// error for the first field of the wrong type.
 pub fn check_metadata(object: &mut Value) -> Result<Vec<String>, String> {
     let Some(metadata) = object.get_mut("metadata") else {
         return Ok(Vec::new());

@@ -1,4 +1,4 @@
-//! What is checked of every object, whatever its kind.
+//! The ObjectMeta validation that applies to every kind.
 
 use evenkeel_shared::{
     field::FieldError,
@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 use super::{meta, names};
 use crate::{kind::Kind, status::MAX_TOLD};
 
-/// The annotations of one object, keys and values together, in bytes.
+/// The maximum total size of an object's annotation keys and values, in bytes.
 const MAX_ANNOTATIONS: usize = 256 * 1024;
 
-/// Checks `metadata`: of everything that is created or changed.
+/// Validates the `metadata` of an object that is created or updated.
 pub fn metadata(object: &Value, kind: &Kind) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let generate = meta::text(object, "generateName");
@@ -45,7 +45,7 @@ pub fn metadata(object: &Value, kind: &Kind) -> Vec<FieldError> {
     errors
 }
 
-/// Names of managers are short. The reference server looks at them several times.
+/// Validates the length of field manager names. kube-apiserver reports this error several times, so callers repeat it.
 fn managers(object: &Value, errors: &mut Vec<FieldError>) {
     const MAX_MANAGER: usize = 128;
     for (i, entry) in meta::list(object, "managedFields").iter().enumerate() {
@@ -132,7 +132,7 @@ fn owner_references(object: &Value, errors: &mut Vec<FieldError>) {
         }
         if reference.get("controller") == Some(&Value::Bool(true)) {
             if let Some(first) = controller {
-                // Each of these errors shows the whole list.
+                // Each of these errors prints the whole list, so their total size is capped.
                 if shown >= MAX_TOLD {
                     continue;
                 }
@@ -165,7 +165,7 @@ fn owner_references(object: &Value, errors: &mut Vec<FieldError>) {
     }
 }
 
-/// A field error whose value is JSON in an order of its own.
+/// Returns an Invalid error whose value is already formatted as JSON.
 fn invalid_text(path: &str, value: &str, why: &str) -> FieldError {
     let mut error = FieldError::invalid(path, &Value::Null, why);
     error.message = format!("Invalid value: {value}: {why}");
@@ -204,8 +204,8 @@ fn finalizers(object: &Value, kind: &Kind, errors: &mut Vec<FieldError>) {
     }
 }
 
-/// Checks the metadata of a changed object, and what may not change of it. The reference server does so twice, and of
-/// some kinds looks at all of it once more; clients see as many causes.
+/// Validates the metadata of an update, including its immutable fields. kube-apiserver does this twice, and for some kinds
+/// validates the metadata once more, so the errors are repeated to give clients the same causes.
 pub fn metadata_update(new: &Value, old: &Value, kind: &Kind) -> Vec<FieldError> {
     const IMMUTABLE: &str = "field is immutable";
     let mut errors = Vec::new();
@@ -260,7 +260,7 @@ pub fn metadata_update(new: &Value, old: &Value, kind: &Kind) -> Vec<FieldError>
     errors
 }
 
-/// Owner references of the same owner are kept once; what the client is to be warned of.
+/// Removes owner references with a duplicate UID, and returns the warning for the client if there were any.
 pub fn dedup_owners(object: &mut Value) -> Option<String> {
     let references = meta::list(object, "ownerReferences");
     let mut seen = std::collections::BTreeSet::new();

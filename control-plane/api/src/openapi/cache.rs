@@ -1,4 +1,4 @@
-//! Documents that were made, compressed. A change of the table of kinds makes those of groups that changed anew.
+//! The cache of compressed OpenAPI documents. When the registered kinds change, a v3 document is rebuilt only if its kinds did.
 
 use std::{collections::BTreeMap, fmt::Write as _, sync::Arc};
 
@@ -9,15 +9,15 @@ use serde_json::{Map, Value, json};
 use super::{Definitions, Packed, document, hash, swagger};
 use crate::kind::{Kind, Table};
 
-/// Documents that are kept: those that were made last.
+/// The maximum number of cached v3 documents. The oldest is evicted first.
 const KEPT: usize = 128;
 
-/// Held by the one request that is at work.
+/// The lock that lets only one request at a time build a document.
 pub(crate) type Turn = Arc<tokio::sync::Mutex<()>>;
 
-/// The documents of a server. To ask for one may take long, and blocks.
+/// The OpenAPI documents of a server. Building one can take long and blocks the thread.
 pub(crate) struct Cache {
-    /// Apart from that of v3, whose documents are made much sooner.
+    /// Separate from the v3 lock, because v3 documents are much faster to build.
     pub v2_turn: Turn,
     pub v3_turn: Turn,
     definitions: Definitions,
@@ -26,14 +26,14 @@ pub(crate) struct Cache {
     whole: Mutex<Option<(Arc<Table>, Whole)>>,
 }
 
-/// The document in v2, in its two encodings.
+/// The OpenAPI v2 document in both encodings.
 #[derive(Clone)]
 struct Whole {
     json: Document,
     protobuf: Document,
 }
 
-/// One document.
+/// A compressed document with its hash.
 #[derive(Clone)]
 pub(crate) struct Document {
     pub hash: String,
@@ -52,7 +52,7 @@ impl Cache {
         }
     }
 
-    /// Which documents there are.
+    /// Returns the `/openapi/v3` index, which lists the URL of each document.
     pub fn index(&self, table: &Arc<Table>) -> Bytes {
         let mut index = self.index.lock();
         if let Some((known, body)) = index.as_ref()
@@ -73,7 +73,7 @@ impl Cache {
         body
     }
 
-    /// The document of a group and version. `None`: there is none.
+    /// Returns the v3 document of a group version, or `None` if that is not served.
     pub fn document(
         &self,
         table: &Table,
@@ -107,7 +107,7 @@ impl Cache {
         Some(document)
     }
 
-    /// The document in v2.
+    /// Returns the v2 document.
     pub fn whole(&self, table: &Arc<Table>, title: (&str, &str), protobuf: bool) -> Document {
         let mut whole = self.whole.lock();
         let known = whole
@@ -122,7 +122,7 @@ impl Cache {
         if protobuf { made.protobuf } else { made.json }
     }
 
-    /// What changes when a document does, found without making it. `definitions`: their hash.
+    /// Returns a hash that changes whenever the document does, without building it. `definitions` is the hash of the definitions.
     fn hash(definitions: &str, kinds: &[&Kind]) -> String {
         let mut text = definitions.to_owned();
         text.push_str(env!("CARGO_PKG_VERSION"));
@@ -168,7 +168,7 @@ impl Whole {
     }
 }
 
-/// The kinds of each group and version.
+/// Groups the kinds by API group and version.
 fn by_version(table: &Table) -> BTreeMap<(&str, &str), Vec<&Kind>> {
     let mut all = BTreeMap::<_, Vec<&Kind>>::new();
     for kind in &table.kinds {

@@ -1,4 +1,4 @@
-//! The document of a group and version.
+//! Builds the OpenAPI v3 document of a group version.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -15,14 +15,14 @@ pub(super) fn reference(name: &str) -> String {
     format!("{REFERENCE}{name}")
 }
 
-/// The schemas in the text of [`Definitions`](super::Definitions), by name.
+/// Indexes the text of [`Definitions`](super::Definitions) by schema name.
 pub(super) fn by_name(text: &str) -> HashMap<&str, &str> {
     text.lines()
         .filter_map(|line| line.split_once(' '))
         .collect()
 }
 
-/// Makes the document of the kinds of one group and version.
+/// Builds the document for the kinds of one group version.
 pub(super) fn make(kinds: &[&Kind], title: (&str, &str), known: &HashMap<&str, &str>) -> Value {
     let mut schemas = BTreeMap::new();
     let mut paths = Map::new();
@@ -39,7 +39,7 @@ pub(super) fn make(kinds: &[&Kind], title: (&str, &str), known: &HashMap<&str, &
         }
         paths::add(&mut paths, kind, &name, &list);
     }
-    // Whatever is referred to is there too.
+    // Add all referenced schemas, transitively.
     loop {
         let wanted = schemas
             .values()
@@ -73,7 +73,7 @@ fn add(schemas: &mut BTreeMap<String, Value>, name: &str, known: &HashMap<&str, 
     schemas.insert(name.to_owned(), schema);
 }
 
-/// The name of a kind's definition: that of Kubernetes' own, or one by its group in reverse.
+/// Returns the schema name of a kind: Kubernetes' name for a built-in kind, otherwise one based on the reversed group.
 pub(super) fn name(kind: &Kind) -> String {
     if kind.builtin {
         return definition_name(kind.group, kind.version, kind.kind);
@@ -101,7 +101,7 @@ fn list_of(kind: &Kind, name: &str) -> Value {
         "type": "object",
         "required": ["items"],
         "properties": {
-            "apiVersion": {"type": "string", "description": "The version of the list."},
+            "apiVersion": {"type": "string", "description": "The API version of the list."},
             "kind": {"type": "string", "description": "The kind of the list."},
             "metadata": {"description": "Standard list metadata.", "allOf": [{"$ref": reference(LIST_META)}]},
             "items": {"type": "array", "description": format!("List of {}.", kind.plural),
@@ -111,7 +111,7 @@ fn list_of(kind: &Kind, name: &str) -> Value {
     })
 }
 
-/// The names that a schema refers to.
+/// Returns the names of the schemas that a schema references.
 fn references(schema: &Value) -> Vec<String> {
     match schema {
         Value::Object(fields) => fields
@@ -207,7 +207,7 @@ mod tests {
         assert_eq!(schemas["a.Time"]["type"], "string");
     }
 
-    /// By this, kubectl leaves validation to the server.
+    /// kubectl leaves validation to the server when it finds this parameter.
     #[test]
     fn patches_take_field_validation() {
         let document = document();

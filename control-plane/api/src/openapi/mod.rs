@@ -1,12 +1,12 @@
-//! The OpenAPI documents of a server: in v3 one per group and version, made of the table of kinds when somebody asks, and
-//! kept compressed.
+//! The OpenAPI documents of a server. There is one v3 document per group version, which is built from the registered kinds on
+//! first request and cached compressed.
 //!
-//! - [`Definitions`]: where the schemas of Kubernetes' own kinds come from
-//! - [`document`]: a document of a group and version
-//! - [`paths`]: what can be done with a resource
-//! - [`structural`]: the schema of a definition as a document shows it
-//! - [`swagger`]: the one document in v2
-//! - [`cache`]: documents that were made
+//! - [`Definitions`]: the schemas of the built-in kinds
+//! - `document`: the v3 document of a group version
+//! - `paths`: the paths and operations of a resource
+//! - `structural`: the published form of a CRD's schema
+//! - `swagger`, `swagger_proto`: the v2 document in JSON and protobuf
+//! - `cache`: the cache of built documents
 
 pub(crate) mod cache;
 mod document;
@@ -18,10 +18,10 @@ mod swagger_proto;
 pub use crate::packed::Packed;
 use crate::packed::hash;
 
-/// The definitions that documents take their schemas from: lines of a name, a space and JSON.
+/// The compressed schemas of the built-in kinds. Each line holds a name, a space and the schema in JSON.
 pub type Definitions = Packed;
 
-/// The name of a definition of one of Kubernetes' own kinds: `io.k8s.api.apps.v1.Deployment`.
+/// Returns the schema name of a built-in kind, such as `io.k8s.api.apps.v1.Deployment`.
 pub(crate) fn definition_name(group: &str, version: &str, kind: &str) -> String {
     match group.split('.').next() {
         None | Some("") => format!("io.k8s.api.core.{version}.{kind}"),

@@ -1,4 +1,4 @@
-//! What can be done with a resource.
+//! The OpenAPI paths and operations of a resource.
 
 use serde_json::{Map, Value, json};
 
@@ -7,7 +7,7 @@ use crate::kind::{Kind, KindScope, Storage, SubresourceKind};
 
 const META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1";
 
-/// The definitions that paths refer to, beside those of the kinds.
+/// Returns the names of the schemas that a kind's paths reference, apart from the kind's own.
 pub(super) fn definitions(kind: &Kind) -> Vec<String> {
     let mut names = ["DeleteOptions", "Patch", "Status", "ListMeta", "ObjectMeta"]
         .map(|name| format!("{META}.{name}"))
@@ -30,7 +30,7 @@ pub(super) fn definitions(kind: &Kind) -> Vec<String> {
     names
 }
 
-/// Adds the paths of a kind whose objects and lists have these definitions.
+/// Adds the paths of a kind. `object` and `list` are the schema names of the kind and of its list.
 pub(super) fn add(paths: &mut Map<String, Value>, kind: &Kind, object: &str, list: &str) {
     let base = if kind.group.is_empty() {
         format!("/api/{}", kind.version)
@@ -99,48 +99,56 @@ pub(super) fn add(paths: &mut Map<String, Value>, kind: &Kind, object: &str, lis
     }
 }
 
-/// A parameter of the query: name, type, description.
+/// A query parameter: name, type and description.
 type Parameter = (&'static str, &'static str, &'static str);
 
 const LIST: [Parameter; 10] = [
     (
         "allowWatchBookmarks",
         "boolean",
-        "Whether a watch may send events that only tell how far it is.",
+        "Allows BOOKMARK events, which report the progress of a watch.",
     ),
-    ("continue", "string", "Where a list goes on that was cut."),
+    ("continue", "string", "The token of the next page to list."),
     (
         "fieldSelector",
         "string",
-        "Which objects, by fields. All by default.",
+        "Selects objects by their fields. Defaults to all.",
     ),
     (
         "labelSelector",
         "string",
-        "Which objects, by labels. All by default.",
+        "Selects objects by their labels. Defaults to all.",
     ),
-    ("limit", "integer", "How many objects at most."),
-    ("resourceVersion", "string", "Which state of the objects."),
+    (
+        "limit",
+        "integer",
+        "The maximum number of objects per page.",
+    ),
+    ("resourceVersion", "string", "The revision to start from."),
     (
         "resourceVersionMatch",
         "string",
-        "How resourceVersion is meant.",
+        "How resourceVersion is matched: Exact or NotOlderThan.",
     ),
     (
         "sendInitialEvents",
         "boolean",
-        "Whether a watch begins with the objects that are there.",
+        "Starts a watch with an ADDED event for each existing object.",
     ),
-    ("timeoutSeconds", "integer", "How long a watch goes on."),
-    ("watch", "boolean", "Whether to go on and tell of changes."),
+    ("timeoutSeconds", "integer", "The time limit of a watch."),
+    ("watch", "boolean", "Streams changes as watch events."),
 ];
 const WRITE: [Parameter; 3] = [
-    ("dryRun", "string", "`All`: do everything but store it."),
-    ("fieldManager", "string", "Who writes."),
+    ("dryRun", "string", "With `All`, nothing is persisted."),
+    (
+        "fieldManager",
+        "string",
+        "The manager name in managedFields.",
+    ),
     (
         "fieldValidation",
         "string",
-        "What becomes of unknown and repeated fields: Ignore, Warn or Strict.",
+        "How to handle unknown and duplicate fields: Ignore, Warn or Strict.",
     ),
 ];
 const PATCH: [Parameter; 4] = [
@@ -150,7 +158,7 @@ const PATCH: [Parameter; 4] = [
     (
         "force",
         "boolean",
-        "Whether an apply takes fields from others.",
+        "Makes a server-side apply take ownership of conflicting fields.",
     ),
 ];
 const DELETE: [Parameter; 4] = [
@@ -158,17 +166,17 @@ const DELETE: [Parameter; 4] = [
     (
         "gracePeriodSeconds",
         "integer",
-        "How long an object has to end.",
+        "The time in seconds that the object gets to terminate.",
     ),
     (
         "orphanDependents",
         "boolean",
-        "Whether dependents stay. propagationPolicy says more.",
+        "Whether to orphan the dependents. Prefer propagationPolicy.",
     ),
     (
         "propagationPolicy",
         "string",
-        "What becomes of dependents: Orphan, Background or Foreground.",
+        "How dependents are garbage collected: Orphan, Background or Foreground.",
     ),
 ];
 
@@ -176,7 +184,7 @@ fn parameter((name, type_, description): Parameter) -> Value {
     json!({"name": name, "in": "query", "description": description, "schema": {"type": type_, "uniqueItems": true}})
 }
 
-/// The parameters of all operations of a path.
+/// Returns the parameters that all operations of a path share.
 fn common(namespaced: bool, named: bool) -> Value {
     let in_path = |name: &str, description: &str| {
         json!({"name": name, "in": "path", "description": description, "required": true,
@@ -192,7 +200,7 @@ fn common(namespaced: bool, named: bool) -> Value {
     parameters.push(parameter((
         "pretty",
         "string",
-        "Whether the answer has line breaks.",
+        "Whether to pretty-print the response.",
     )));
     parameters.into()
 }

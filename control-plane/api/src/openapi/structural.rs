@@ -1,10 +1,10 @@
-//! The schema of a definition as a document shows it: with the fields that every object has.
+//! The published form of a CRD's schema, with `apiVersion`, `kind` and `metadata` added.
 
 use serde_json::{Map, Value, json};
 
 use super::document::{OBJECT_META, reference};
 
-/// The schema of whole objects.
+/// Returns the published schema of a resource.
 pub(super) fn root(mut schema: Value, selectable: &[&str]) -> Value {
     if !schema.is_object() {
         schema = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
@@ -25,7 +25,7 @@ pub(super) fn root(mut schema: Value, selectable: &[&str]) -> Value {
     schema
 }
 
-/// The fields of every object, at the root and in objects within objects.
+/// Adds `apiVersion`, `kind` and `metadata` to the schema of a resource or of an embedded resource.
 fn fields(schema: &mut Value, version: &str, kind: &str, what: &str) {
     let versions = if version == "APIVersion" {
         " Servers should convert recognized schemas to the latest internal value, and may reject unrecognized values."

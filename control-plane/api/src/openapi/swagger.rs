@@ -1,13 +1,13 @@
-//! The one OpenAPI v2 document of a server, with the definitions of all its kinds and no paths. Kubernetes' own clients
-//! take from v2 what they do not find in v3 (kubectl asks it of kinds that are not served, before it says so); GitOps
-//! tools read the merge keys of the kinds there.
+//! The OpenAPI v2 document, with the definitions of all kinds and no paths. Kubernetes clients fall back to v2 for anything that
+//! they do not find in v3 (kubectl does so before it reports that a kind is not served), and GitOps tools read merge keys
+//! from it.
 
 use serde_json::{Map, Value, json};
 
 const OLD: &str = "#/definitions/";
 const NEW: &str = "#/components/schemas/";
 
-/// Makes the document of definitions as v3 documents have them.
+/// Builds the v2 document from v3 schemas.
 pub(super) fn document(schemas: &Map<String, Value>, title: (&str, &str)) -> Value {
     let definitions = schemas
         .iter()
@@ -21,7 +21,7 @@ pub(super) fn document(schemas: &Map<String, Value>, title: (&str, &str)) -> Val
     })
 }
 
-/// A schema in the words of v2, which has no choices and no references with something beside them in a list.
+/// Converts a v3 schema to v2: drops `oneOf`, `anyOf`, `not` and `nullable`, and inlines `allOf`.
 fn older(schema: &Value) -> Value {
     let Some(fields) = schema.as_object() else {
         return schema.clone();
@@ -82,7 +82,7 @@ mod tests {
                 json!({"description": "d", "$ref": "#/definitions/a.B"}),
             ),
             (
-                "a number or a text",
+                "an integer or a string",
                 json!({"format": "int-or-string", "oneOf": [{"type": "integer"}, {"type": "string"}]}),
                 json!({"format": "int-or-string", "type": "string"}),
             ),

@@ -125,7 +125,7 @@ struct Schema {
     extensions: Vec<NamedAny>,
 }
 
-/// Encodes a document that [`super::swagger::document`] made.
+/// Encodes a document that [`super::swagger::document`] built.
 pub(super) fn encode(json: &Value) -> Vec<u8> {
     let document = Document {
         swagger: text(&json["swagger"]),

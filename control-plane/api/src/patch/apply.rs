@@ -1,11 +1,11 @@
 //! Server-side apply.
 //!
-//! 1. The configuration must fit the schema and carry no managedFields.
-//! 2. An object that was never tracked gets an owner for what is there.
+//! 1. The applied configuration must match the schema and have no managedFields.
+//! 2. If the live object has no managedFields, the manager `before-first-apply` gets its existing fields.
 //! 3. The configuration is merged into the live object.
-//! 4. What this manager's last configuration had and this one has not, and nobody else owns, is removed.
-//! 5. A changed field that somebody else owns is a conflict; with `force` it is taken.
-//! 6. The manager's entry is what the configuration has. Nothing but times changed: the times stay.
+//! 4. Fields that this manager applied last time but not now are removed, unless another manager owns them.
+//! 5. Changing a field that another manager owns is a conflict. With `force`, ownership is transferred.
+//! 6. The manager then owns exactly the fields of its configuration. If only timestamps would change, they are kept.
 
 use std::borrow::Cow;
 
@@ -31,31 +31,31 @@ use crate::{
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 /// The manager that kubectl's server-side apply uses.
 const KUBECTL: &str = "kubectl";
-/// Annotations may not be longer than this, all together.
+/// The maximum total size of an object's annotations in bytes.
 const MAX_ANNOTATIONS: usize = 256 << 10;
 
-/// A field that somebody else owns with another value.
+/// A field that the apply would change and that another manager owns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Conflict {
-    /// `"m1"`, `"m2" with subresource "status" using apps/v1`.
+    /// The owner as error messages print it, such as `"m1"` or `"m2" with subresource "status" using apps/v1`.
     pub manager: String,
-    /// `.spec.containers[name="a"].image`
+    /// The field path, such as `.spec.containers[name="a"].image`.
     pub path: String,
 }
 
-/// An apply that failed.
+/// The reason why an apply failed.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ApplyError {
-    /// 409, by manager in the reference server's order.
+    /// 409 Conflict. The conflicts are sorted by manager, in kube-apiserver's order.
     #[error("{}", conflict_text(.0))]
     Conflicts(Vec<Conflict>),
-    /// The configuration is not what it should be.
+    /// The applied configuration is invalid.
     #[error(transparent)]
     Invalid(#[from] PatchError),
 }
 
-/// Applies `config` to `live`. `version` knows the schemas of the kind's other versions, by `group/version`. The result has its managedFields; the caller validates and stores it, or finds it equal to
-/// `live` and does not. `default` fills in what the configuration leaves out: it is called once, before the managedFields are there.
+/// Applies `config` to `live` and returns the result with its managedFields, for the caller to validate and store if it changed.
+/// `default` sets defaults, once, before the managedFields are added. `version` returns the schema of another `group/version`.
 pub fn apply(
     ty: &TypeRef,
     live: Option<&Value>,
@@ -125,7 +125,7 @@ pub fn apply(
         sync_last_applied(&mut new, config);
     }
     default(&mut new);
-    // Times alone are no change.
+    // A no-op apply must not update the entry's timestamp.
     if differs && !(is_same_set && is_same(&new, &state.live)) {
         state.owners.touch(own, manager);
     }
@@ -133,7 +133,7 @@ pub fn apply(
     Ok(new)
 }
 
-/// Rule 1.
+/// Validates the applied configuration (rule 1).
 fn check(ty: &TypeRef, config: &Value) -> Result<(), PatchError> {
     let metadata = &config["metadata"];
     if !metadata["managedFields"].is_null() {
@@ -154,7 +154,7 @@ fn check(ty: &TypeRef, config: &Value) -> Result<(), PatchError> {
     })
 }
 
-/// The live object, and who owns it.
+/// The live object and its managedFields.
 struct State<'a> {
     live: Cow<'a, Value>,
     owners: Owners<'a>,
@@ -183,7 +183,7 @@ impl<'a> State<'a> {
         }
     }
 
-    /// What is owned through another version has to be an object of that version too.
+    /// Checks that the old and the new object also match the schema of every other version that a manager used.
     fn check_versions(
         &self,
         new: &Value,
@@ -209,7 +209,7 @@ impl<'a> State<'a> {
         Ok(())
     }
 
-    /// Changed fields that others own, by owner.
+    /// Returns the changed fields that other managers own, by manager.
     fn conflicts(&mut self, own: usize, changed: &FieldSet) -> Vec<(&Entry<'a>, FieldSet)> {
         let mut found = Vec::new();
         for (place, entry) in self.owners.entries.iter_mut().enumerate() {
@@ -244,7 +244,7 @@ fn without_managed_fields(object: &Value) -> Value {
     Value::Object(out)
 }
 
-/// Whether two objects are equal but for their managedFields, which `new` has not.
+/// Returns whether two objects are equal apart from managedFields, which `new` must not have.
 fn is_same(new: &Value, live: &Value) -> bool {
     let (Some(new_fields), Some(live_fields)) = (new.as_object(), live.as_object()) else {
         return equal(new, live);
@@ -271,15 +271,15 @@ fn is_same_metadata(new: &Value, live: &Value) -> bool {
             .all(|(name, new)| live_fields.get(name).is_some_and(|live| equal(new, live)))
 }
 
-/// Rule 4: of what the last configuration had, removes what nobody owns any more. `managed` is what anybody owns now.
+/// Removes the fields of the last configuration that no manager owns any more (rule 4). `managed` holds all owned fields.
 fn prune(ty: Ty<'_>, merged: Value, last: &FieldSet, managed: &FieldSet) -> Value {
     let last = last.with_named_fields(ty);
     let all = field_set(ty, &merged).with_named_fields(ty);
-    // Without everything that the last configuration had; then with what is owned put back, containers included.
+    // Remove all fields of the last configuration, then add back the owned ones with their parents.
     let bare = field_set(ty, &remove(ty, &merged, &last)).with_named_fields(ty);
     let owned = bare.union(&managed.with_named_fields(ty));
     let kept = remove(ty, &merged, &all.clone().difference(&owned));
-    // What went although the last configuration did not have it stays: it hung below something that is still there.
+    // Remove only fields that the last configuration had. The others stay, because their parent still exists.
     let kept = field_set(ty, &kept).with_named_fields(ty);
     let gone = all.difference(&kept).intersection(&last);
     if gone.is_empty() {
@@ -288,7 +288,7 @@ fn prune(ty: Ty<'_>, merged: Value, last: &FieldSet, managed: &FieldSet) -> Valu
     remove(ty, &merged, &gone)
 }
 
-/// Nulls of typed objects mean absent.
+/// Drops null struct fields, because null means absent in built-in types.
 fn drop_nulls(ty: Ty<'_>, value: &mut Value) {
     match ty.form(value) {
         Form::Map(map) => {
@@ -296,7 +296,7 @@ fn drop_nulls(ty: Ty<'_>, value: &mut Value) {
                 return;
             };
             if map.fields.is_empty() {
-                // A map of values: null is the zero value there, not absence.
+                // In a map, as opposed to a struct, null is the zero value and does not mean absent.
                 return;
             }
             let mut has_nulls = false;
@@ -319,7 +319,7 @@ fn drop_nulls(ty: Ty<'_>, value: &mut Value) {
     }
 }
 
-/// What kubectl's client-side apply last set and is still so: its server-side apply may take that over.
+/// Returns the fields that still have the value from kubectl's last client-side apply. Its server-side apply may take them over.
 fn allowed_by_last_applied(ty: &TypeRef, live: &Value) -> FieldSet {
     let Some(last) = live["metadata"]["annotations"][LAST_APPLIED]
         .as_str()
@@ -335,7 +335,7 @@ fn allowed_by_last_applied(ty: &TypeRef, live: &Value) -> FieldSet {
         .difference(&comparison.removed)
 }
 
-/// Keeps the annotation of client-side apply, when there is one, in step with kubectl's server-side apply.
+/// Updates the last-applied-configuration annotation, if the object has one, after a server-side apply by kubectl.
 fn sync_last_applied(object: &mut Value, config: &Value) {
     let Some(annotations) = object["metadata"]
         .get_mut("annotations")
@@ -357,7 +357,7 @@ fn sync_last_applied(object: &mut Value, config: &Value) {
     {
         own.remove(LAST_APPLIED);
     }
-    // As Go writes JSON: without the characters that mean something in HTML.
+    // Escape the HTML characters, as Go's JSON encoder does.
     let text = format!("{config}\n")
         .replace('&', "\\u0026")
         .replace('<', "\\u003c")

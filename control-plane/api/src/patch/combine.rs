@@ -1,12 +1,12 @@
-//! The typed merge of an applied configuration into a live object, and the removal of fields from one.
+//! The structured merge of an applied configuration into a live object, and the removal of a field set from an object.
 
 use serde_json::{Map, Value};
 
 use super::{fieldset::FieldSet, path::ElementRef, typed::element_key};
 use crate::schema::{Form, ListKind, ListType, MapType, Ty};
 
-/// Merges `config` into `live`: maps and structs by key, map lists by their keys, sets by value; what is atomic is replaced.
-/// Whether anything is another than it was comes back: 1 and 1.0 are not the same here.
+/// Merges `config` into `live`: maps and structs by key, map lists by their keys, and sets by value. Atomic values are replaced.
+/// Returns whether `live` changed, where 1 and 1.0 count as different.
 pub(crate) fn merge(ty: Ty<'_>, live: &mut Value, config: &Value) -> bool {
     match ty.form(config) {
         Form::Map(map) if !map.atomic => {
@@ -50,7 +50,7 @@ fn merge_maps(
     let mut changed = false;
     for (name, config) in config {
         if let Some(live) = live.get_mut(name) {
-            // Most texts are as they were, which is seen sooner without the schema.
+            // Most strings are unchanged, and comparing them is faster than a schema lookup.
             let is_same = config.is_string() && live == config;
             changed |= !is_same && merge(ty.child(map, name), live, config);
         } else {
@@ -62,7 +62,7 @@ fn merge_maps(
 }
 
 fn merge_lists(ty: Ty<'_>, list: &ListType, live: &mut Vec<Value>, config: &[Value]) -> bool {
-    // Most lists are as they were, which is seen sooner without their keys.
+    // Most lists are unchanged, and comparing them is faster than computing their keys.
     if live == config {
         return false;
     }
@@ -80,8 +80,8 @@ fn merge_lists(ty: Ty<'_>, list: &ListType, live: &mut Vec<Value>, config: &[Val
     is_another
 }
 
-/// Where the elements of a configuration are in the live list, if they are all there and in the order that they have
-/// there, and each live element has a key of its own: then every element stays in its place.
+/// Returns the index in `live` of each element of `config`, if the merge can be done in place: all elements exist in `live` in
+/// the same order, and the keys in `live` are unique.
 fn places(list: &ListType, live: &[Value], config: &[Value]) -> Option<Vec<usize>> {
     let indexed = Indexed::new(list, live);
     if indexed.sorted.len() < live.len() {
@@ -94,12 +94,12 @@ fn places(list: &ListType, live: &[Value], config: &[Value]) -> Option<Vec<usize
     places.is_sorted_by(|a, b| a < b).then_some(places)
 }
 
-/// Elements of a list with their keys; an index into it stands for an element.
+/// The elements of a list with their keys, for lookup by key.
 struct Indexed<'a> {
     items: Vec<(ElementRef<'a>, &'a Value)>,
-    /// Places in `items`, by key; of duplicates the first.
+    /// Indices into `items`, sorted by key. Of duplicates, only the first is listed.
     sorted: Vec<usize>,
-    /// Of these the ones that have duplicates.
+    /// The indices in `sorted` whose key has duplicates.
     repeated: Vec<usize>,
 }
 
@@ -134,8 +134,8 @@ impl<'a> Indexed<'a> {
     }
 }
 
-/// The order of the result: the configuration's order rules among its own elements, and live-only elements keep their place
-/// before the next element that both have.
+/// Merges two lists. The configuration's elements keep their relative order, and an element that only `live` has stays before
+/// the next element that both have.
 fn merge_in_order(ty: Ty<'_>, list: &ListType, live: &[Value], config: &[Value]) -> Vec<Value> {
     let element = ty.at(list.element);
     let (live, config) = (Indexed::new(list, live), Indexed::new(list, config));
@@ -150,13 +150,13 @@ fn merge_in_order(ty: Ty<'_>, list: &ListType, live: &[Value], config: &[Value])
         .map(|(key, _)| live.find(key))
         .collect::<Vec<_>>();
     let mut done = vec![false; config.items.len()];
-    // The places, in the configuration, of the elements that both have, in its order.
+    // The indices in the configuration of the elements that both lists have.
     let mut shared = (0..config.items.len())
         .filter(|place| in_live[*place].is_some())
         .peekable();
     let mut out = Vec::with_capacity(live.items.len().max(config.items.len()));
     let take = |place: usize| match in_live[place] {
-        // Nobody can say with which of its duplicates an element would be merged.
+        // An element is not merged with live duplicates, because it is ambiguous which one is meant.
         Some(live_place) if !live.repeated.contains(&live_place) => {
             let mut item = live.items[live_place].1.clone();
             merge(element, &mut item, config.items[place].1);
@@ -177,7 +177,7 @@ fn merge_in_order(ty: Ty<'_>, list: &ListType, live: &[Value], config: &[Value])
                 c += 1;
                 continue;
             }
-            // Both have it, but the configuration has another shared element first.
+            // Both lists have this element, but the configuration has another shared element first.
             if in_config[l].is_some()
                 && shared
                     .peek()
@@ -210,7 +210,7 @@ fn merge_in_order(ty: Ty<'_>, list: &ListType, live: &[Value], config: &[Value])
     out
 }
 
-/// The value without the given fields. What loses all that it holds stays, empty.
+/// Returns the value without the given fields. A map or list that loses all its contents stays, empty.
 pub(crate) fn remove(ty: Ty<'_>, value: &Value, fields: &FieldSet) -> Value {
     if fields.is_empty() {
         return value.clone();

@@ -1,4 +1,4 @@
-//! What changed between two objects, through their schema.
+//! The schema-aware comparison of two objects.
 
 use serde_json::Value;
 
@@ -22,7 +22,7 @@ impl Comparison {
         self.added.is_empty() && self.modified.is_empty() && self.removed.is_empty()
     }
 
-    /// The same without some fields and what lies below them.
+    /// Returns the comparison without the given fields and their children.
     #[must_use]
     pub fn without(self, fields: &FieldSet) -> Self {
         Self {
@@ -38,7 +38,7 @@ impl Comparison {
         self.removed.sort();
     }
 
-    /// Puts a change below a path element.
+    /// Records the change of the child at a path element.
     fn push(&mut self, element: &dyn Fn() -> PathElement, change: Change) {
         let Change { own, below } = change;
         for (set, mine, below) in [
@@ -53,7 +53,7 @@ impl Comparison {
     }
 }
 
-/// What happened to a node itself.
+/// How a node itself changed, apart from its children.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Own {
     Same,
@@ -80,7 +80,7 @@ impl Change {
     }
 }
 
-/// Compares two states of an object.
+/// Compares the old and the new version of an object.
 pub fn compare(ty: Ty<'_>, old: &Value, new: &Value) -> Comparison {
     node(ty, Some(old), Some(new)).below
 }
@@ -91,7 +91,7 @@ fn node(ty: Ty<'_>, old: Option<&Value>, new: Option<&Value>) -> Change {
         (Some(one), None) | (None, Some(one)) => (ty.form(one), one),
         (Some(old), Some(new)) => {
             let form = ty.form(new);
-            // Untyped values of two forms: the value changed, what was below it went, and what is below it now is new.
+            // An untyped value changed its type: it counts as modified, its old children as removed and its new ones as added.
             if !same_form(form, ty.form(old)) {
                 return Change {
                     own: Own::Modified,
@@ -170,7 +170,7 @@ fn maps(ty: Ty<'_>, map: &MapType, old: Option<&Value>, new: Option<&Value>) -> 
         new.and_then(Value::as_object),
     );
     let mut one = |name: &str, old: Option<&Value>, new: Option<&Value>| {
-        // Most is as it was, which is seen sooner without the schema. Maps are not asked: each level would compare all below it.
+        // Most values are unchanged, so compare before the schema lookup. Skip maps, or each level would compare its subtree.
         if old.is_some_and(|old| !old.is_object()) && old == new {
             return;
         }
@@ -201,7 +201,7 @@ fn maps(ty: Ty<'_>, map: &MapType, old: Option<&Value>, new: Option<&Value>) -> 
     for (name, old) in olds {
         one(name, Some(old), None);
     }
-    // Zero values that are written in neither object still come and go with their parent.
+    // Zero values that neither object spells out are still added and removed with their parent.
     if old_fields.is_some() != new_fields.is_some() {
         let present = old_fields.or(new_fields);
         for (name, field) in map.fields.iter() {
@@ -242,7 +242,7 @@ fn lists(ty: Ty<'_>, list: &ListType, old: Option<&Value>, new: Option<&Value>) 
             a_run.first().map(|(_, value)| *value),
             b_run.first().map(|(_, value)| *value),
         );
-        // Duplicates, which only older objects can have, are compared as a whole; what takes their place is new.
+        // Duplicates, which only stored objects can have, are compared as a whole. An element that replaces them is new.
         let changes = match (a_length, b_length) {
             (0 | 1, 0 | 1) => [node(element_type, before, after), Change::leaf(Own::Same)],
             (0 | 1, _) => [node(element_type, before, None), Change::leaf(Own::Added)],
@@ -261,7 +261,7 @@ fn lists(ty: Ty<'_>, list: &ListType, old: Option<&Value>, new: Option<&Value>) 
     out
 }
 
-/// The elements by key, sorted; duplicates stay in their order. Elements without a key are left out.
+/// Returns the elements sorted by key, with duplicates in their original order. Elements without a key are skipped.
 fn indexed<'a>(list: &'a ListType, value: Option<&'a Value>) -> Vec<(ElementRef<'a>, &'a Value)> {
     let mut items = value
         .and_then(Value::as_array)

@@ -1,4 +1,4 @@
-//! Sets of fields: what a manager owns, what changed.
+//! Sets of field paths, such as the fields that a manager owns or that a write changed.
 
 use std::{cmp::Ordering, fmt};
 
@@ -7,25 +7,25 @@ use serde_json::{Map, Value};
 use super::path::{PathElement, push_escaped};
 use crate::schema::{ANY, Ty};
 
-/// fieldsV1 that is nested deeper than this is refused.
+/// A fieldsV1 value that is nested deeper than this is rejected.
 const MAX_DEPTH: usize = 128;
 
 /// A set of paths as a tree: each node's children are sorted by their element, so that set operations are merges.
 #[derive(Clone, Default, Debug, PartialEq, Eq)]
 pub struct FieldSet(Vec<Node>);
 
-/// A path element below another, with what is known below it.
+/// One path element of a field set, with its children.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
     pub(crate) element: PathElement,
-    /// The path up to here is in the set, and not only something below it.
+    /// Whether the path to this node is itself in the set, as opposed to only paths below it.
     pub(crate) member: bool,
     pub(crate) children: FieldSet,
 }
 
-/// fieldsV1 that cannot be read.
+/// The error for a managedFields entry or fieldsV1 value that cannot be parsed.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
-#[error("not a set of fields: {0}")]
+#[error("invalid managedFields: {0}")]
 pub struct FieldsError(String);
 
 impl FieldsError {
@@ -35,12 +35,12 @@ impl FieldsError {
 }
 
 impl FieldSet {
-    /// An empty one, with room for so many nodes.
+    /// Returns an empty set with capacity for this many nodes.
     pub(crate) fn with_capacity(nodes: usize) -> Self {
         Self(Vec::with_capacity(nodes))
     }
 
-    /// Whether there is no path in it.
+    /// Returns whether the set has no paths.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -52,7 +52,7 @@ impl FieldSet {
             .map(|place| &self.0[place])
     }
 
-    /// A field among the children, without building a path element for it.
+    /// Finds a child by field name, without allocating a path element.
     pub(crate) fn field(&self, name: &str) -> Option<&Node> {
         self.0
             .binary_search_by(|node| match &node.element {
@@ -63,7 +63,7 @@ impl FieldSet {
             .map(|place| &self.0[place])
     }
 
-    /// Adds a node unless it says nothing. The caller sorts when done, or adds in order.
+    /// Adds a node, unless it is not a member and has no children. The caller must add in order or call [`Self::sort`].
     pub(crate) fn push(&mut self, element: PathElement, member: bool, children: Self) {
         if member || !children.is_empty() {
             self.0.push(Node {
@@ -74,14 +74,14 @@ impl FieldSet {
         }
     }
 
-    /// The same for a field, whose name is copied only when the node is kept.
+    /// Adds a field like [`Self::push`], and copies its name only if the node is kept.
     pub(crate) fn push_field(&mut self, name: &str, member: bool, children: Self) {
         if member || !children.is_empty() {
             self.push(PathElement::Field(name.into()), member, children);
         }
     }
 
-    /// Restores the order after pushes, joining nodes of the same element.
+    /// Restores the order after pushes, and merges nodes with the same element.
     pub(crate) fn sort(&mut self) {
         if self.0.is_sorted_by(|a, b| a.element < b.element) {
             return;
@@ -100,7 +100,7 @@ impl FieldSet {
         self.0 = joined;
     }
 
-    /// The set of the given paths of fields.
+    /// Builds a set from paths of field names.
     pub(crate) fn of_fields(paths: &[&[&str]]) -> Self {
         let mut set = Self::default();
         for path in paths {
@@ -114,7 +114,7 @@ impl FieldSet {
         set
     }
 
-    /// The paths of either.
+    /// Returns the paths that are in either set.
     #[must_use]
     pub fn union(&self, other: &Self) -> Self {
         if other.is_empty() {
@@ -148,7 +148,7 @@ impl FieldSet {
         }
     }
 
-    /// The paths of `self` that are not in `other`. What lies below a path of `other` stays.
+    /// Returns the paths of `self` that are not in `other`. Paths below a path of `other` are kept.
     #[must_use]
     pub fn difference(self, other: &Self) -> Self {
         self.zip_left(other, |node, other| Node {
@@ -158,7 +158,7 @@ impl FieldSet {
         })
     }
 
-    /// The paths of `self` that are neither in `other` nor below a path of it.
+    /// Returns the paths of `self` that are neither in `other` nor below one of its paths.
     #[must_use]
     pub fn without(self, other: &Self) -> Self {
         self.zip_left(other, |node, other| {
@@ -195,7 +195,7 @@ impl FieldSet {
         Self(nodes.collect())
     }
 
-    /// The paths of both.
+    /// Returns the paths that are in both sets.
     #[must_use]
     pub fn intersection(&self, other: &Self) -> Self {
         let mut out = Self::default();
@@ -216,7 +216,7 @@ impl FieldSet {
         out
     }
 
-    /// Whether every path of `self` is in `other`.
+    /// Returns whether every path of `self` is in `other`.
     pub fn is_subset(&self, other: &Self) -> bool {
         self.0.iter().all(|node| {
             other.get(&node.element).is_some_and(|other| {
@@ -225,8 +225,8 @@ impl FieldSet {
         })
     }
 
-    /// The set in which every named field of a struct that has something below it is there itself too: removing all of a
-    /// struct's fields removes the struct.
+    /// Returns the set with every named struct field that has children added as a member, so that removing all fields of a struct
+    /// also removes the struct.
     pub(crate) fn with_named_fields(&self, ty: Ty<'_>) -> Self {
         let map = ty.map();
         let nodes = self.0.iter().map(|node| {
@@ -250,7 +250,7 @@ impl FieldSet {
         Self(nodes.collect())
     }
 
-    /// Every path, those of a level before what lies below them.
+    /// Visits every path, the members of each level before their children.
     pub fn for_each_path(&self, visit: &mut dyn FnMut(&[&PathElement])) {
         self.walk(&mut Vec::new(), visit);
     }
@@ -268,12 +268,12 @@ impl FieldSet {
         }
     }
 
-    /// Reads a fieldsV1 object.
+    /// Parses a fieldsV1 object.
     pub fn from_fields_v1(fields: &Value) -> Result<Self, FieldsError> {
         Self::read(fields, 0).map(|(set, _)| set)
     }
 
-    /// The set below a node, and whether the node itself is a member.
+    /// Parses the children of a node, and returns them with whether the node itself is a member.
     fn read(fields: &Value, depth: usize) -> Result<(Self, bool), FieldsError> {
         if depth > MAX_DEPTH {
             return Err(FieldsError("nested too deeply".into()));
@@ -288,8 +288,8 @@ impl FieldSet {
                 itself = true;
                 continue;
             }
-            let element =
-                PathElement::parse(key).ok_or_else(|| FieldsError(format!("key {key:?}")))?;
+            let element = PathElement::parse(key)
+                .ok_or_else(|| FieldsError(format!("invalid key {key:?}")))?;
             let (children, member) = Self::read(below, depth + 1)?;
             set.push(element, member, children);
         }
@@ -297,7 +297,7 @@ impl FieldSet {
         Ok((set, itself))
     }
 
-    /// The fieldsV1 object.
+    /// Returns the set as a fieldsV1 object.
     pub fn to_fields_v1(&self) -> Value {
         self.write(false)
     }
@@ -313,7 +313,7 @@ impl FieldSet {
         Value::Object(out)
     }
 
-    /// The text of the fieldsV1 object, as the store has it.
+    /// Serializes the set as fieldsV1 JSON, byte for byte as it is stored.
     pub(crate) fn to_text(&self) -> String {
         let mut text = String::with_capacity(1024);
         self.write_text(false, &mut text);
@@ -332,7 +332,7 @@ impl FieldSet {
             node.children.write_text(node.member, text);
             text.push(',');
         };
-        // Fields come first, in the order of their keys. The other elements are sorted by value, and 9 is before 10.
+        // Fields come first and are already in key order. The others need sorting as text, because the set has 9 before 10.
         let mut others = Vec::new();
         for node in &self.0 {
             match &node.element {
@@ -348,7 +348,7 @@ impl FieldSet {
         text.push('}');
     }
 
-    /// Whether the text of a fieldsV1 object has the names of all the fields that lead to one of these paths. Most do not.
+    /// Returns whether serialized fieldsV1 contains every key along one of these paths. This cheaply rules out most entries.
     pub(crate) fn may_meet(&self, text: &str) -> bool {
         self.0.iter().any(|node| {
             let mut key = String::new();
@@ -357,7 +357,7 @@ impl FieldSet {
         })
     }
 
-    /// Whether a fieldsV1 object, as this module writes it, has a path of this set. Nothing is parsed.
+    /// Returns whether a fieldsV1 object written by this module has a path of this set, without parsing its keys.
     pub(crate) fn meets(&self, fields: &Value) -> bool {
         let Some(fields) = fields.as_object() else {
             return false;
@@ -373,7 +373,7 @@ impl FieldSet {
     }
 }
 
-/// A whole path as conflicts print it.
+/// Displays a path as conflict messages print it.
 pub(crate) struct PathText<'a>(pub &'a [&'a PathElement]);
 
 impl fmt::Display for PathText<'_> {

@@ -1,6 +1,6 @@
-//! JSON patch (RFC 6902), with the latitude of the reference server: `replace` of an absent member adds it, `copy` from an
-//! absent path gives null, `test` of an absent path against null passes, an operation without a value has null, places in
-//! lists may be counted from the end, and what a path has before its first slash does not count.
+//! JSON patch (RFC 6902), as lenient as kube-apiserver: `replace` of an absent member adds it, `copy` from an absent path
+//! gives null, `test` of an absent path against null passes, a missing `value` is null, negative list indices count from the
+//! end, and anything before the first slash of a path is ignored.
 
 use evenkeel_shared::json::{
     limits::{Extent, MAX_DEPTH},
@@ -12,9 +12,9 @@ use serde_json::{Map, Value};
 use super::PatchError;
 use crate::{json_type::expected, request::body};
 
-/// Operations that a patch may have.
+/// The maximum number of operations in a patch.
 pub const MAX_OPERATIONS: usize = 10_000;
-/// What operations may copy, or move further down, in bytes of JSON.
+/// The maximum number of bytes of JSON that a patch may copy, or move to a deeper level.
 const MAX_COPIED_BYTES: usize = 3 << 20;
 
 /// Applies the patch in a request body.
@@ -23,7 +23,7 @@ pub fn apply(object: &Value, text: &[u8]) -> Result<Value, PatchError> {
         .map_err(|error| PatchError::BadRequest(format!("error decoding patch: {error}")))?;
     let operations = match &patch {
         Value::Array(operations) => operations,
-        // As decoded into a list: nothing to do.
+        // kube-apiserver decodes null as an empty list of operations.
         Value::Null => return Ok(object.clone()),
         other => return Err(mistyped(other, "a list of operations")),
     };
@@ -51,11 +51,11 @@ fn mistyped(found: &Value, wanted: &str) -> PatchError {
     PatchError::BadRequest(format!("error decoding patch: {}", expected(wanted, found)))
 }
 
-/// Why this is no operation, whatever the object is.
+/// Returns the error for an operation that cannot be decoded.
 fn misread(operation: &Value) -> Option<PatchError> {
     let fields = match operation {
         Value::Object(fields) => fields,
-        // As decoded: an operation that says nothing.
+        // kube-apiserver decodes null as an empty operation, which fails only when it is applied.
         Value::Null => return None,
         other => return Some(mistyped(other, "an operation")),
     };
@@ -68,7 +68,7 @@ fn misread(operation: &Value) -> Option<PatchError> {
     })
 }
 
-/// The paths of what operations have and none of them reads.
+/// Returns the paths of the unknown fields in a patch's operations.
 pub(super) fn unknown_fields(text: &[u8]) -> Vec<String> {
     let Ok(Value::Array(operations)) = untrusted(text) else {
         return Vec::new();
@@ -87,7 +87,7 @@ pub(super) fn unknown_fields(text: &[u8]) -> Vec<String> {
 /// An object that is being patched.
 struct Document {
     root: Value,
-    /// Bytes that copies have added.
+    /// The number of bytes copied so far.
     copied: usize,
 }
 
@@ -97,7 +97,7 @@ impl Document {
         (self.copied <= MAX_COPIED_BYTES).then(|| self.put(path, value, Location::add))?
     }
 
-    /// The depth is kept at every step: a dozen copies into each other would be more than any stack holds.
+    /// Writes a value and checks the depth limit each time, because a dozen nested copies would overflow the stack.
     fn put<'a>(
         &'a mut self,
         path: &str,
@@ -110,7 +110,7 @@ impl Document {
         how(Location::of(&mut self.root, path)?, value)
     }
 
-    /// Does one operation; `None` when it does not fit.
+    /// Applies one operation. Returns `None` if it fails.
     fn change(&mut self, operation: &Map<String, Value>) -> Option<()> {
         let text = |name: &str| operation.get(name).and_then(Value::as_str);
         let value = || operation.get("value").cloned().unwrap_or_default();

@@ -1,12 +1,12 @@
-//! `metadata.managedFields`: who owns which fields, and how writes other than applies move ownership.
+//! `metadata.managedFields`: field ownership, and how writes other than server-side apply change it.
 //!
-//! An entry is an owner. Its identity is (manager, operation, subresource) and, for updates, the API version. Rules of
-//! [`track_update`]:
-//! 1. What is added or changed goes to the writer's Update entry and is taken from every other entry.
-//! 2. What is removed is taken from every entry. What stays the same changes no ownership.
-//! 3. An entry that owns nothing disappears.
+//! An entry is identified by its manager, operation and subresource and, for updates, its API version. [`track_update`] follows
+//! these rules:
+//! 1. Added and changed fields go to the writer's Update entry and are removed from every other entry.
+//! 2. Removed fields are removed from every entry. Unchanged fields keep their owners.
+//! 3. An entry without fields is dropped.
 //! 4. Beyond [`MAX_UPDATE_ENTRIES`] the oldest Update entries are merged, by API version, into [`OLD_UPDATES`].
-//! 5. An object that has a past but no entries is not tracked until its next apply.
+//! 5. An existing object without entries is not tracked until its next apply.
 
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
@@ -18,29 +18,29 @@ use super::{
 };
 use crate::schema::TypeRef;
 
-/// Update entries that an object has at most.
+/// The maximum number of Update entries of an object.
 pub const MAX_UPDATE_ENTRIES: usize = 10;
-/// More entries than this in a request count as unreadable: each later write would compare all of them with each other.
+/// The managedFields of a request are ignored if they have more entries, because later writes compare entries pairwise.
 const MAX_SENT_ENTRIES: usize = 1000;
 /// The manager of entries that were merged because there were too many.
 pub const OLD_UPDATES: &str = "ancient-changes";
-/// The manager of everything that was there before the first apply to an untracked object.
+/// The manager that gets the existing fields of an untracked object at its first apply.
 pub const BEFORE_FIRST_APPLY: &str = "before-first-apply";
 
-/// Who writes, through what, and when.
+/// The field manager of a write, with the write's endpoint and time.
 #[derive(Clone, Debug)]
 pub struct Manager {
-    /// The `fieldManager` parameter or what stands for it. Empty: `unknown`.
+    /// The `fieldManager` parameter or its default. An empty name is recorded as `unknown`.
     pub name: String,
-    /// `status`, `scale`, …: the subresource written to.
+    /// The subresource that is written, such as `status` or `scale`.
     pub subresource: Option<String>,
-    /// Of the request: `apps/v1`.
+    /// The API version of the request, such as `apps/v1`.
     pub api_version: String,
     /// The time of the write.
     pub now: Timestamp,
-    /// The kind has a `/status` subresource: writes to the object own no status, writes to the status nothing else.
+    /// Whether the kind has a status subresource. If so, writes to the object own no status, and status writes own no spec.
     pub has_status: bool,
-    /// Fields of the metadata that a write to the status leaves as they are.
+    /// The metadata fields that a write to the status subresource cannot change.
     pub kept_by_status: &'static [&'static str],
 }
 
@@ -58,7 +58,7 @@ impl Manager {
     }
 }
 
-/// How an entry came to own its fields.
+/// The operation through which an entry owns its fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Operation {
     Apply,
@@ -74,12 +74,12 @@ impl Operation {
     }
 }
 
-/// The fields of an entry, parsed when somebody asks.
+/// The fields of an entry, parsed lazily.
 #[derive(Clone, Debug)]
 enum Fields<'a> {
-    /// As this module wrote them.
+    /// A fieldsV1 object that this module wrote.
     Written(&'a Value),
-    /// The same, still as the text that the store has.
+    /// The same object, still serialized as in the store.
     Text(&'a str),
     Set(FieldSet),
 }
@@ -88,7 +88,7 @@ fn written(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_default()
 }
 
-/// One owner.
+/// One entry of managedFields.
 #[derive(Clone, Debug)]
 pub(super) struct Entry<'a> {
     pub manager: String,
@@ -102,7 +102,7 @@ pub(super) struct Entry<'a> {
 impl<'a> Entry<'a> {
     fn decode(entry: &'a Value, is_ours: bool) -> Result<Self, FieldsError> {
         let Value::Object(entry) = entry else {
-            return Err(FieldsError::new("an entry is no object"));
+            return Err(FieldsError::new("an entry is not an object"));
         };
         let text = |name: &str| match entry.get(name) {
             Some(Value::String(text)) => text.clone(),
@@ -111,10 +111,10 @@ impl<'a> Entry<'a> {
         let operation = match text("operation").as_str() {
             "Apply" => Operation::Apply,
             "Update" => Operation::Update,
-            _ => return Err(FieldsError::new("operation")),
+            _ => return Err(FieldsError::new("invalid operation")),
         };
         if text("fieldsType") != "FieldsV1" {
-            return Err(FieldsError::new("fieldsType"));
+            return Err(FieldsError::new("invalid fieldsType"));
         }
         let (manager, api_version, subresource) =
             (text("manager"), text("apiVersion"), text("subresource"));
@@ -157,7 +157,7 @@ impl<'a> Entry<'a> {
         Value::Object(out)
     }
 
-    /// The parsed fields. What cannot be parsed owns nothing.
+    /// Parses the fields if necessary and returns them. Fields that cannot be parsed become an empty set.
     pub(super) fn set(&mut self) -> &mut FieldSet {
         if !matches!(self.fields, Fields::Set(_)) {
             self.fields = Fields::Set(self.copied());
@@ -168,7 +168,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// A copy of the parsed fields, which stay as they were written.
+    /// Returns a parsed copy of the fields, and leaves the entry unchanged.
     pub(super) fn copied(&self) -> FieldSet {
         match &self.fields {
             Fields::Written(fields) => FieldSet::from_fields_v1(fields).unwrap_or_default(),
@@ -177,16 +177,16 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// The same, unless they are these.
+    /// Returns a parsed copy of the fields if they differ from `fields`.
     pub(super) fn other_than(&self, fields: &FieldSet) -> Option<FieldSet> {
         match self.fields {
-            // Writing is faster than reading.
+            // Serializing `fields` is faster than parsing the entry.
             Fields::Text(text) if fields.to_text() == text => None,
             _ => Some(self.copied()).filter(|own| own != fields),
         }
     }
 
-    /// Gives it other fields.
+    /// Replaces the entry's fields.
     pub(super) fn replace(&mut self, set: FieldSet) {
         self.fields = Fields::Set(set);
     }
@@ -207,7 +207,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// The identity in the order in which the reference server sorts identities.
+    /// Returns the identifier by which kube-apiserver sorts managers.
     pub(super) fn identity(&self) -> String {
         let mut identity = json!({"manager": self.manager}).to_string();
         identity.pop();
@@ -243,16 +243,16 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// All owners of an object.
+/// The managedFields of an object.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Owners<'a> {
     pub entries: Vec<Entry<'a>>,
-    /// Their fields came as text, and go back so.
+    /// Whether the fieldsV1 values were read as serialized JSON, and must be written back that way.
     as_text: bool,
 }
 
 impl<'a> Owners<'a> {
-    /// Reads managedFields. `is_ours`: they are as [`Owners::encode`] wrote them, and need no parsing yet.
+    /// Decodes managedFields. With `trusted` they were written by [`ManagedFields::encode`], and their fields are parsed lazily.
     pub(super) fn decode(list: &'a Value, is_ours: bool) -> Result<Self, FieldsError> {
         let Value::Array(list) = list else {
             return Ok(Self::default());
@@ -279,8 +279,8 @@ impl<'a> Owners<'a> {
         Ok(owners)
     }
 
-    /// Gives these fields entries of their own, without a time, where updates own them. The reference server does so
-    /// when a scale is written that changes nothing, and reads of two entries of one manager the later alone.
+    /// Moves these fields out of each Update entry that owns them into a separate entry without a time. kube-apiserver does
+    /// this on a no-op write to `/scale`, and later reads only the second of two entries of the same manager.
     fn set_apart(&mut self, fields: &FieldSet) {
         let mut apart = Vec::new();
         for entry in &mut self.entries {
@@ -296,12 +296,12 @@ impl<'a> Owners<'a> {
         self.entries.extend(apart);
     }
 
-    /// The owners that a stored object names.
+    /// Decodes the managedFields of a stored object.
     pub(super) fn of(object: &'a Value) -> Self {
         Self::decode(&object["metadata"]["managedFields"], true).unwrap_or_default()
     }
 
-    /// The list, in the order of the reference server; `None` when nobody owns anything.
+    /// Encodes the entries in kube-apiserver's order. Returns `None` if no entry owns a field.
     pub(super) fn encode(mut self) -> Option<Value> {
         self.entries.retain(|entry| !entry.is_empty());
         if self.entries.is_empty() {
@@ -324,7 +324,7 @@ impl<'a> Owners<'a> {
         )
     }
 
-    /// The entry of this writer, made when it is missing.
+    /// Returns the index of a manager's entry, after adding the entry if it is missing.
     pub(super) fn entry(&mut self, manager: &Manager, operation: Operation) -> usize {
         let wanted = Entry {
             manager: manager.name().into(),
@@ -344,7 +344,7 @@ impl<'a> Owners<'a> {
         })
     }
 
-    /// Takes fields from every entry but one.
+    /// Removes fields from every entry but the one at index `except`.
     pub(super) fn take(&mut self, fields: &FieldSet, except: Option<usize>) {
         if fields.is_empty() {
             return;
@@ -357,7 +357,7 @@ impl<'a> Owners<'a> {
         }
     }
 
-    /// An update's changes under rules 1 to 3.
+    /// Records the changes of an update (rules 1 to 4).
     pub(super) fn update(&mut self, ty: &TypeRef, old: &Value, new: &Value, manager: &Manager) {
         let comparison = compare(ty.ty(), old, new).without(&reset::fields(ty, manager));
         let untracked = reset::untracked();
@@ -379,7 +379,7 @@ impl<'a> Owners<'a> {
         self.cap();
     }
 
-    /// Rule 4.
+    /// Merges the oldest Update entries if there are too many (rule 4).
     fn cap(&mut self) {
         let mut oldest = (0..self.entries.len())
             .filter(|place| self.entries[*place].operation == Operation::Update)
@@ -392,7 +392,7 @@ impl<'a> Owners<'a> {
             let entry = &self.entries[*place];
             (entry.seconds(), entry.identity())
         });
-        // The first entry of a version waits here until a second one comes.
+        // The oldest entry of each API version becomes the bucket into which the next ones are merged.
         let mut buckets: Vec<(String, usize)> = Vec::new();
         let mut merged = Vec::new();
         for place in oldest {
@@ -423,12 +423,12 @@ impl<'a> Owners<'a> {
         });
     }
 
-    /// Sets the owner's time to that of the write.
+    /// Sets an entry's time to the time of the write.
     pub(super) fn touch(&mut self, place: usize, manager: &Manager) {
         self.entries[place].time = Some(manager.time());
     }
 
-    /// Writes the list into an object's metadata.
+    /// Writes the entries into an object's metadata.
     pub(super) fn store(self, object: &mut Value) {
         let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) else {
             return;
@@ -440,7 +440,7 @@ impl<'a> Owners<'a> {
     }
 }
 
-/// Whether a request's managedFields ask to forget all owners: `[]` or `[{}]`.
+/// Returns whether a request's managedFields ask for a reset: `[]` or `[{}]`.
 fn is_reset(list: &Value) -> bool {
     match list.as_array().map(Vec::as_slice) {
         Some([]) => true,
@@ -449,9 +449,9 @@ fn is_reset(list: &Value) -> bool {
     }
 }
 
-/// Brings `new`'s managedFields up to date for a write that is no apply: create (`old` is `None`), PUT, and the other
-/// patches. `new` may carry managedFields of the request: they replace the stored ones when they can be read, and are ignored
-/// on subresources. Call it last, with the object as it will be stored.
+/// Updates the managedFields of `new` for a write other than an apply: a create (`old` is `None`), a PUT or another patch.
+/// If `new` has valid managedFields from the request, they replace the stored ones, except on subresources. Call this last,
+/// with the object as it will be stored.
 pub fn track_update(ty: &TypeRef, old: Option<&Value>, new: &mut Value, manager: &Manager) {
     let sent = new
         .get_mut("metadata")
@@ -484,8 +484,8 @@ pub fn track_update(ty: &TypeRef, old: Option<&Value>, new: &mut Value, manager:
     owners.store(new);
 }
 
-/// The same for a write through `/scale`, which changed nothing but the replicas at `path` (`["spec", "replicas"]`). As on
-/// the reference server, the entry that owns them then has no time, and replicas that nobody owned stay nobody's.
+/// Updates the managedFields for a write to `/scale`, which changes only the replicas at `path` (`["spec", "replicas"]`).
+/// As in kube-apiserver, the entry that owns them then has no time, and unowned replicas stay unowned.
 pub fn track_scale(old: &Value, new: &mut Value, path: &[&str], manager: &Manager) {
     let at = |object: &Value| {
         path.iter()

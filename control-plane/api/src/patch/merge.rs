@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use super::PatchError;
 use crate::{object::typed::type_name, request::body};
 
-/// Reads a patch from a request body: an object and nothing else.
+/// Parses a patch from a request body, which must be a JSON object.
 pub fn parse(text: &[u8]) -> Result<Value, PatchError> {
     let patch = body::json(text)
         .map_err(|error| PatchError::BadRequest(format!("error decoding patch: {error}")))?;
@@ -19,8 +19,8 @@ pub fn parse(text: &[u8]) -> Result<Value, PatchError> {
     }
 }
 
-/// Merges `patch` into `object`: objects by key, null deletes, everything else replaces; fields of null in the elements of a
-/// new list are left out, as the reference server does. Only what the patch leaves of the object is copied.
+/// Merges `patch` into `object`: objects are merged by key, null deletes, and any other value replaces. As in kube-apiserver,
+/// null fields in the elements of a new list are dropped. Only the parts of `object` that remain are copied.
 pub fn apply(object: &Value, patch: Value) -> Value {
     let (fields, patch) = match (object, patch) {
         (Value::Object(fields), Value::Object(patch)) => (fields, patch),

@@ -1,10 +1,10 @@
 //! The patch formats, as pure functions from a stored object and a patch to the next object.
 //!
-//! - [`json`], [`merge`], [`strategic`]: the three patches of the client's making
+//! - [`json`], [`merge`], [`strategic`]: JSON patch, JSON merge patch and strategic merge patch
 //! - [`apply`]: server-side apply
-//! - [`managed`]: who owns which fields, for applies and for all other writes
+//! - [`managed`]: field ownership (managedFields), for applies and all other writes
 //!
-//! No I/O, no clock: `now` is in [`managed::Manager`].
+//! There is no I/O and no clock here: the time comes from [`managed::Manager`].
 
 pub mod apply;
 mod combine;
@@ -26,13 +26,12 @@ use serde_json::{Value, json as value};
 
 use crate::{request::duplicate_fields, schema::TypeRef, status::Failure};
 
-/// Whether an object has the form that its schema gives it; the text says what does not.
+/// Checks that an object matches the types of its merge schema. The error lists the mismatches.
 pub(crate) fn fits(schema: &TypeRef, object: &Value) -> Result<(), String> {
     typed::validate(schema.ty(), object)
 }
 
-/// What there is to say of the fields of a patch's text: those that it has more than once, and those of JSON patch
-/// operations that none has.
+/// Returns the `fieldValidation` messages for a patch body: duplicate fields, and unknown fields of JSON patch operations.
 pub(crate) fn complaints(is_json_patch: bool, text: &[u8]) -> Vec<String> {
     if !is_json_patch {
         return duplicate_fields::complaints(text, Vec::new());
@@ -45,16 +44,16 @@ pub(crate) fn complaints(is_json_patch: bool, text: &[u8]) -> Vec<String> {
 /// A patch that cannot be applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatchError {
-    /// 400: the body is no patch.
+    /// 400: the body is not a valid patch.
     #[error("{0}")]
     BadRequest(String),
-    /// 422 with the fixed text of JSON patch: an operation does not fit the object.
+    /// 422 with kube-apiserver's fixed message: a JSON patch operation cannot be applied to the object.
     #[error("the server rejected our request due to an error in our request")]
     Rejected,
-    /// 413
+    /// 413: the patch has too many operations.
     #[error("{0}")]
     TooLarge(String),
-    /// 500 without a reason, which is what the reference server sends for structural errors of applies and strategic merges.
+    /// 500 without a reason, which kube-apiserver returns for structural errors in applies and strategic merge patches.
     #[error("{0}")]
     Internal(String),
 }

@@ -1,11 +1,11 @@
-//! Path elements: how fieldsV1 names one step into an object.
+//! The path elements of fieldsV1.
 
 use std::{cmp::Ordering, fmt};
 
 use evenkeel_shared::json::parse::untrusted;
 use serde_json::{Number, Value};
 
-/// One step of a path.
+/// One element of a field path.
 #[derive(Clone, Debug)]
 pub enum PathElement {
     /// `f:name`: a field, or a key of a map.
@@ -14,7 +14,7 @@ pub enum PathElement {
     Key(Box<[(Box<str>, Value)]>),
     /// `v:"a"`: a member of a set.
     Value(Value),
-    /// `i:0`: an element by its place.
+    /// `i:0`: an element of a list, by its index.
     Index(i64),
 }
 
@@ -28,7 +28,7 @@ impl PathElement {
         }
     }
 
-    /// Reads the key of a fieldsV1 object; `None` when it is none.
+    /// Parses a key of a fieldsV1 object. Returns `None` if it is invalid.
     pub fn parse(text: &str) -> Option<Self> {
         let (form, rest) = text.split_at_checked(2)?;
         match form {
@@ -50,7 +50,7 @@ impl PathElement {
         }
     }
 
-    /// The key that fieldsV1 uses.
+    /// Returns the element as a key of a fieldsV1 object.
     pub fn to_key(&self) -> String {
         match self {
             Self::Field(name) => {
@@ -89,7 +89,7 @@ fn push_quoted(text: &mut String, value: &str) {
     text.push('"');
 }
 
-/// The same without its quotes.
+/// Appends a JSON string without its quotes.
 pub(super) fn push_escaped(text: &mut String, mut value: &str) {
     let is_special = |byte: u8| byte < 0x20 || byte == b'"' || byte == b'\\';
     while let Some(at) = value.bytes().position(is_special) {
@@ -103,7 +103,7 @@ pub(super) fn push_escaped(text: &mut String, mut value: &str) {
     text.push_str(value);
 }
 
-/// As conflicts print it: `.spec`, `[name="a"]`, `[="v"]`, `[3]`.
+/// Formats the element as conflict messages print it: `.spec`, `[name="a"]`, `[="v"]`, `[3]`.
 impl fmt::Display for PathElement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -152,12 +152,12 @@ impl PartialEq for PathElement {
 
 impl Eq for PathElement {}
 
-/// What tells a list's element apart, as it stands in the element.
+/// The identity of a list element, borrowed from the element.
 #[derive(Clone, Debug)]
 pub(crate) enum ElementRef<'a> {
-    /// As [`PathElement::Key`].
+    /// The borrowed form of [`PathElement::Key`].
     Key(Vec<(&'a str, &'a Value)>),
-    /// As [`PathElement::Value`].
+    /// The borrowed form of [`PathElement::Value`].
     Value(&'a Value),
 }
 
@@ -227,7 +227,7 @@ fn compare_numbers(a: &Number, b: &Number) -> Ordering {
     float(a).total_cmp(&float(b))
 }
 
-/// A total order of JSON values in which 1 and 1.0 are equal.
+/// Compares JSON values in a total order in which 1 and 1.0 are equal.
 pub(crate) fn compare(a: &Value, b: &Value) -> Ordering {
     match (a, b) {
         (Value::Number(a), Value::Number(b)) => compare_numbers(a, b),
@@ -251,7 +251,7 @@ pub(crate) fn compare(a: &Value, b: &Value) -> Ordering {
     }
 }
 
-/// Equality of JSON values in which 1 and 1.0 are equal.
+/// Returns whether two JSON values are equal, where 1 equals 1.0.
 pub(crate) fn equal(a: &Value, b: &Value) -> bool {
     match (a, b) {
         (Value::String(a), Value::String(b)) => a == b,

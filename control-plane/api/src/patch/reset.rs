@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use super::{fieldset::FieldSet, managed::Manager};
 use crate::schema::TypeRef;
 
-/// What nobody owns: identity and what the server sets.
+/// Returns the fields that no manager owns: the object's identity and the metadata that the server sets.
 pub(super) fn untracked() -> &'static FieldSet {
     static SET: OnceLock<FieldSet> = OnceLock::new();
     SET.get_or_init(|| {
@@ -26,7 +26,7 @@ pub(super) fn untracked() -> &'static FieldSet {
     })
 }
 
-/// What a write through this endpoint leaves as it is, with everything below.
+/// Returns the reset fields of the manager's endpoint: the subtrees that a write through it cannot change.
 pub(super) fn fields(ty: &TypeRef, manager: &Manager) -> FieldSet {
     match (manager.subresource.as_deref(), ty.is_builtin()) {
         (None, _) if manager.has_status => FieldSet::of_fields(&[&["status"]]),

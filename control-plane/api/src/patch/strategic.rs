@@ -1,12 +1,12 @@
-//! Strategic merge patch: a merge patch that knows the keys of lists, and obeys directives.
+//! Strategic merge patch: a merge patch that merges lists by key and supports directives.
 //!
 //! - `$patch: delete | replace` in an object or an element
-//! - `$retainKeys: [names]`: everything else goes
+//! - `$retainKeys: [names]`: all other keys are removed
 //! - `$setElementOrder/<list>`: the order of the merged list
-//! - `$deleteFromPrimitiveList/<list>`: values to take out
+//! - `$deleteFromPrimitiveList/<list>`: the values to remove from the list
 //!
-//! Order of merged lists: the patch's elements in their order; a live-only element stays before the patch's next one when it
-//! stands before it in the live list; elements that only the patch has come first.
+//! In a merged list, the patch's elements keep their order. An element that only the live list has stays before the next patch
+//! element if it precedes that element in the live list. Elements that only the patch has come first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +24,7 @@ const RETAIN_KEYS: &str = "$retainKeys";
 const SET_ORDER: &str = "$setElementOrder/";
 const DELETE_FROM: &str = "$deleteFromPrimitiveList/";
 
-/// Reads a patch from a request body: an object and nothing else.
+/// Parses a patch from a request body, which must be a JSON object or null.
 pub fn parse(text: &[u8]) -> Result<Value, PatchError> {
     let patch = body::json(text).map_err(PatchError::BadRequest)?;
     match patch {
@@ -179,7 +179,7 @@ fn delete_from(
     Ok(())
 }
 
-/// Merges the list `name` and puts it in the given order. False when neither side has it.
+/// Merges the list `name` and sorts it in the given order. Returns false if neither side has the list or the patch deletes it.
 fn set_order(
     ty: Ty<'_>,
     live: &mut Map<String, Value>,
@@ -222,7 +222,7 @@ fn set_order(
     Ok(true)
 }
 
-/// The patch's elements must stand in the order list, in the same order. An empty one says nothing.
+/// Checks that the patch's elements appear in the order list, in the same order. An empty order list allows any.
 fn check_order(new: &[Value], order: &[Value], key: Option<&str>) -> Result<(), PatchError> {
     if order.is_empty() {
         return Ok(());
@@ -244,7 +244,7 @@ fn check_order(new: &[Value], order: &[Value], key: Option<&str>) -> Result<(), 
     Ok(())
 }
 
-/// The element's merge key; the element itself where there is none.
+/// Returns the value of an element's merge key, or the element itself if the list has no merge key.
 fn identify<'a>(item: &'a Value, key: Option<&str>) -> Result<&'a Value, PatchError> {
     match (item, key) {
         (Value::Object(_), Some(key)) => match item.get(key) {
@@ -257,7 +257,7 @@ fn identify<'a>(item: &'a Value, key: Option<&str>) -> Result<&'a Value, PatchEr
     }
 }
 
-/// What elements that are the same have in common: whether they are objects, and what [`identify`] gives.
+/// The identity of a list element: whether it is an object, and its [`merge_key_value`].
 type Identity<'a> = (bool, ElementRef<'a>);
 
 fn identity<'a>(item: &'a Value, key: Option<&str>) -> Option<Identity<'a>> {
@@ -267,7 +267,7 @@ fn identity<'a>(item: &'a Value, key: Option<&str>) -> Option<Identity<'a>> {
     ))
 }
 
-/// Where the elements of a list are; of duplicates the first.
+/// The index of each element of a list, by identity. Of duplicates, the first counts.
 struct Places<'a> {
     key: Option<&'a str>,
     places: BTreeMap<Identity<'a>, usize>,
@@ -285,7 +285,7 @@ impl<'a> Places<'a> {
         all
     }
 
-    /// The place that an element has, which is this one if it had none.
+    /// Returns the index of an element, after recording it at `index` if it is new.
     fn enter(&mut self, item: &'a Value, place: usize) -> usize {
         identity(item, self.key).map_or(place, |identity| {
             *self.places.entry(identity).or_insert(place)
@@ -349,7 +349,7 @@ fn merge_lists(
     Ok(in_order(base, order.unwrap_or(&new), &live, Some(key)))
 }
 
-/// Acts on the elements with a `$patch` directive: the live elements that stay, and the patch's other elements.
+/// Applies the elements with a `$patch` directive. Returns the remaining live elements and the patch's other elements.
 fn without_special(
     mut old: Vec<Value>,
     new: &[Value],
@@ -381,7 +381,7 @@ fn without_special(
     Ok((old, plain))
 }
 
-/// Orders a merged list: what is in `patch` as there, the rest as in `live`, interleaved as the module says.
+/// Sorts a merged list: the elements of `patch` in its order, and the rest in live order, each before its next live neighbour.
 fn in_order(merged: Vec<Value>, patch: &[Value], live: &[Value], key: Option<&str>) -> Vec<Value> {
     let (patch, live) = (Places::new(patch, key), Places::new(live, key));
     let (mut first, mut rest): (Vec<_>, Vec<_>) = merged
@@ -404,7 +404,7 @@ fn in_order(merged: Vec<Value>, patch: &[Value], live: &[Value], key: Option<&st
     out
 }
 
-/// A value where there was none: nulls go, and so do the objects with a `$patch`, which speak of something to merge with.
+/// Returns a patch value for a field that has nothing to merge with, without null fields and objects with a `$patch` directive.
 fn fresh(value: &Value) -> Option<Value> {
     match value {
         Value::Object(fields) if fields.contains_key(PATCH) => None,

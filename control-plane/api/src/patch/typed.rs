@@ -1,4 +1,4 @@
-//! Objects seen through their schema: the key of a list element, the fields of an object, and whether it fits.
+//! Operations on objects that need their merge schema: list element keys, field sets and type validation.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use crate::{
     schema::{Form, ListKind, ListType, MapType, Scalar, Ty},
 };
 
-/// What names an element of a set or map list, or why nothing does (in the reference server's words).
+/// Returns the key of an element of a set or map list, or kube-apiserver's error message if it has none.
 pub(crate) fn element_key<'a>(
     list: &'a ListType,
     item: &'a Value,
@@ -52,12 +52,12 @@ pub(crate) fn element_key<'a>(
     Ok(ElementRef::Key(found))
 }
 
-/// The set of fields that an applied configuration owns.
+/// Returns the fields that an applied configuration owns.
 pub(crate) fn field_set(ty: Ty<'_>, value: &Value) -> FieldSet {
     fields_below(ty, value).1
 }
 
-/// Whether the value itself is a leaf, and the fields below it.
+/// Returns whether the value is a leaf, and the fields below it.
 fn fields_below(ty: Ty<'_>, value: &Value) -> (bool, FieldSet) {
     let mut set = FieldSet::default();
     match ty.form(value) {
@@ -73,7 +73,7 @@ fn fields_below(ty: Ty<'_>, value: &Value) -> (bool, FieldSet) {
             items.sort_by(|(a, _), (b, _)| a.cmp(b));
             set = FieldSet::with_capacity(items.len());
             for run in items.chunk_by(|(a, _), (b, _)| a == b) {
-                // Duplicates, which only older objects can have, are owned as a whole.
+                // Duplicates, which only stored objects can have, are owned as a whole.
                 let below = match run {
                     [(_, item)] => field_set(ty.at(list.element), item),
                     _ => FieldSet::default(),
@@ -98,7 +98,7 @@ fn fields_below(ty: Ty<'_>, value: &Value) -> (bool, FieldSet) {
     (false, set)
 }
 
-/// Checks that a value fits its type: what does not, in the reference server's words, as `.path: text`.
+/// Checks that a value matches its type. The error lists the mismatches as `.path: message`, in kube-apiserver's format.
 pub(crate) fn validate(ty: Ty<'_>, value: &Value) -> Result<(), String> {
     let mut check = Check {
         path: Vec::with_capacity(16),
@@ -112,10 +112,10 @@ pub(crate) fn validate(ty: Ty<'_>, value: &Value) -> Result<(), String> {
     }
 }
 
-/// Errors that are collected at most.
+/// The maximum number of errors that are collected.
 const MAX_ERRORS: usize = 32;
 
-/// One step to where a check is. It becomes text when there is something to report.
+/// One segment of the path that is being validated. It is formatted only when there is an error to report.
 enum Step<'a> {
     Field(&'a str),
     Place(usize),

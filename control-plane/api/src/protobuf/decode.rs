@@ -1,5 +1,5 @@
-//! Messages of Kubernetes' own kinds as the JSON that the same objects have: what is zero and may be left out is left
-//! out, bytes are base64, times are RFC 3339.
+//! Decodes protobuf messages of built-in kinds into the equivalent JSON: zero values of `omitempty` fields are omitted, bytes
+//! become base64, and times become RFC 3339.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use evenkeel_shared::json::{limits::Extent, parse::untrusted};
@@ -9,10 +9,10 @@ use serde_json::{Map, Value};
 use super::wire::{Fields, Wire, WireError};
 use crate::messages::{Count, Field, Form, MessageId, Table, WHOLE};
 
-/// Levels of objects and lists, as many as a body in JSON may have. The schemas of a definition hold themselves.
+/// The maximum nesting of objects and lists, the same as for a JSON body. It is needed because CRD schemas are recursive.
 const DEEPEST: usize = 127;
 
-/// Why a message has no JSON.
+/// The reason why a message failed to decode.
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
     #[error("{0}")]
@@ -28,7 +28,7 @@ impl From<WireError> for DecodeError {
 }
 
 impl DecodeError {
-    /// The same, seen from the message around it.
+    /// Prepends the name of the enclosing field to the error's path.
     fn inside(self, name: &str) -> Self {
         match self {
             Self::Wire(why) => Self::Field {
@@ -54,8 +54,8 @@ fn within_depth(level: usize) -> Result<(), DecodeError> {
     Ok(())
 }
 
-/// Decodes a message into the fields of an object, which is at this `level`; what is there already is overwritten, and messages
-/// are merged.
+/// Decodes a message into the fields of an object at nesting depth `level`. Existing scalars are overwritten, and existing
+/// messages are merged.
 pub(super) fn message(
     id: MessageId,
     bytes: &[u8],
@@ -81,7 +81,7 @@ pub(super) fn message(
     Ok(())
 }
 
-/// Puts a field's value, one more of them for a list or map, into the object.
+/// Decodes one occurrence of a field into the object. For a list or map it adds one element.
 fn one_more(
     name: &str,
     field: &Field,
@@ -134,7 +134,7 @@ fn one_more(
     Ok(())
 }
 
-/// One entry of a map. What an entry leaves out is zero.
+/// Decodes one map entry. An omitted key or value is zero.
 fn entry_of(form: Form, bytes: &[u8], level: usize) -> Result<(String, Value), DecodeError> {
     let (mut key, mut found) = (String::new(), None);
     let mut fields = Fields::new(bytes);
@@ -161,14 +161,14 @@ fn is_zero(value: &Value) -> bool {
     }
 }
 
-/// One value. `before`: what an earlier field of the same number gave; messages are merged with it.
+/// Decodes one value. `before` is the value of an earlier occurrence of the field, with which a message is merged.
 fn value(
     form: Form,
     wire: Wire<'_>,
     before: Option<Value>,
     level: usize,
 ) -> Result<Value, DecodeError> {
-    // Apart, so that each level of a schema takes little of the stack.
+    // These are separate functions so that each level of a recursive schema uses little stack.
     match form {
         Form::Message(of) => nested(of, wire, before, level),
         _ => anew(form, wire, level),
@@ -189,7 +189,7 @@ fn nested(
     Ok(object.remove(WHOLE).unwrap_or_else(|| object.into()))
 }
 
-/// One value that is merged with nothing.
+/// Decodes one value without merging.
 fn anew(form: Form, wire: Wire<'_>, level: usize) -> Result<Value, DecodeError> {
     Ok(match form {
         Form::Text => text(wire)?.into(),
@@ -247,17 +247,17 @@ fn text(wire: Wire<'_>) -> Result<String, DecodeError> {
     Ok(text.to_owned())
 }
 
-/// Integers of 32 and 64 bits are written alike.
+/// Decodes a varint, which encodes both 32-bit and 64-bit integers.
 fn number(wire: Wire<'_>) -> Result<i64, DecodeError> {
     match wire {
         Wire::Number(number) => Ok(number.cast_signed()),
-        // What a map's entry leaves out.
+        // The omitted value of a map entry.
         Wire::Bytes([]) => Ok(0),
         _ => Err(mismatch("a number")),
     }
 }
 
-/// Go writes a whole one as an integer.
+/// Decodes a double. One without a fraction becomes a JSON integer, as in Go.
 fn double(wire: Wire<'_>) -> Result<Value, DecodeError> {
     let Wire::Double(bytes) = wire else {
         return Err(mismatch("a double"));
@@ -267,7 +267,7 @@ fn double(wire: Wire<'_>) -> Result<Value, DecodeError> {
     number.map(Value::from).map_err(|_| mismatch("finite"))
 }
 
-/// The last field of this number in a message.
+/// Returns the last field with this number in a message.
 fn part(wire: Wire<'_>, wanted: u64) -> Result<Option<Wire<'_>>, DecodeError> {
     let mut found = None;
     let mut fields = Fields::new(bytes(wire)?);
@@ -279,7 +279,7 @@ fn part(wire: Wire<'_>, wanted: u64) -> Result<Option<Wire<'_>>, DecodeError> {
     Ok(found)
 }
 
-/// A moment; the zero time, and what no calendar has, is none.
+/// Decodes a timestamp. The zero time and out-of-range times become null.
 fn time(wire: Wire<'_>, format: &str) -> Result<Value, DecodeError> {
     let seconds = part(wire, 1)?.map(number).transpose()?.unwrap_or_default();
     let nanos = part(wire, 2)?.map(number).transpose()?.unwrap_or_default();

@@ -1,8 +1,7 @@
-//! Protobuf request bodies: the envelope that they come in, and the messages of Kubernetes' own kinds.
+//! Protobuf request bodies: the `runtime.Unknown` envelope, and the messages of built-in kinds.
 //!
-//! - [`wire`]: numbered fields
-//! - [`crate::messages`]: which fields a message has, from `messages.txt`
-//! - [`decode`]: messages to JSON by that table; there is no code per kind
+//! - `wire`: the protobuf wire format
+//! - `decode`: converts messages to JSON with the table in `messages.txt`, so there is no code per kind
 
 mod decode;
 mod wire;
@@ -15,21 +14,21 @@ use crate::{
     messages::{MessageId, Table},
 };
 
-/// Every message begins with this.
+/// The prefix of every Kubernetes protobuf body.
 const MAGIC: &[u8] = b"k8s\0";
 
-/// The message of an object, out of its envelope.
+/// The contents of a `runtime.Unknown` envelope.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Opened<'a> {
-    /// `apps/v1`
+    /// The API version, such as `apps/v1`.
     pub api_version: String,
-    /// `Deployment`
+    /// The kind, such as `Deployment`.
     pub kind: String,
-    /// The message of that kind.
+    /// The encoded message of that kind.
     pub raw: &'a [u8],
 }
 
-/// Opens an envelope, or says what is wrong with it.
+/// Decodes the envelope of a protobuf body.
 pub fn open(bytes: &[u8]) -> Result<Opened<'_>, String> {
     let body = bytes.strip_prefix(MAGIC).ok_or_else(|| {
         "provided data does not appear to be a protobuf message, expected prefix [107 56 115 0]"
@@ -58,7 +57,7 @@ fn envelope(body: &[u8]) -> Result<Result<Opened<'_>, String>, WireError> {
             (3, Wire::Bytes(bytes)) if !bytes.is_empty() => {
                 let encoding = text(bytes);
                 return Ok(Err(format!(
-                    "the content encoding {encoding:?} is not offered"
+                    "the content encoding {encoding:?} is not supported"
                 )));
             }
             _ => {}
@@ -67,12 +66,12 @@ fn envelope(body: &[u8]) -> Result<Result<Opened<'_>, String>, WireError> {
     Ok(Ok(opened))
 }
 
-/// Decodes the message of one kind.
+/// The decoder for the message of one kind.
 #[derive(Clone, Copy, Debug)]
 pub struct Decoder(MessageId);
 
 impl Decoder {
-    /// The decoder of one of Kubernetes' own kinds, when its message is known.
+    /// Returns the decoder of a built-in kind, if its message is in the table.
     pub fn of(api_version: &str, kind: &str) -> Option<Self> {
         let (group, version) = api_version
             .rsplit_once('/')
@@ -86,13 +85,13 @@ impl Decoder {
         Table::get().find(&name).map(Self)
     }
 
-    /// Its message, if JSON is read by that too.
+    /// Returns the kind's message, if JSON bodies are also decoded by it.
     pub(crate) fn message(self) -> Option<MessageId> {
         Table::get().is_typed(self.0).then_some(self.0)
     }
 
-    /// Makes JSON what the typed object would be: unknown fields go, and what is always there comes. The error says
-    /// which value is of another type.
+    /// Normalizes JSON as a round trip through the built-in type would: drops unknown fields and adds the always-serialized
+    /// ones. The error names the value that has the wrong type.
     pub fn settle(self, object: &mut Value) -> Result<(), String> {
         if let Some(message) = self.message() {
             builtin::read(message, object).map_err(|mismatch| mismatch.to_string())?;
@@ -101,7 +100,7 @@ impl Decoder {
         Ok(())
     }
 
-    /// The fields of the object, without `apiVersion` and `kind`, or what is wrong with the message.
+    /// Decodes a message into the fields of its object, without `apiVersion` and `kind`.
     pub fn decode(self, raw: &[u8]) -> Result<Map<String, Value>, String> {
         let mut object = Map::new();
         decode::message(self.0, raw, &mut object, 1).map_err(|error| error.to_string())?;
@@ -109,7 +108,7 @@ impl Decoder {
     }
 }
 
-/// An object of whatever kind its envelope says, as its JSON would be.
+/// Decodes a protobuf body into JSON, as the kind that its envelope names.
 pub fn object(bytes: &[u8]) -> Result<Value, String> {
     let opened = open(bytes)?;
     let decoder = Decoder::of(&opened.api_version, &opened.kind).ok_or_else(|| {
@@ -124,10 +123,10 @@ pub fn object(bytes: &[u8]) -> Result<Value, String> {
     Ok(object.into())
 }
 
-/// The options of a DELETE, whatever version they come in, as their JSON would be.
+/// Decodes a protobuf `DeleteOptions` body of any API version into JSON.
 pub fn delete_options(bytes: &[u8]) -> Result<Value, String> {
     let opened = open(bytes)?;
-    let decoder = Decoder::of("meta/v1", "DeleteOptions").ok_or("DeleteOptions are not known")?;
+    let decoder = Decoder::of("meta/v1", "DeleteOptions").ok_or("no message for DeleteOptions")?;
     let mut options = decoder.decode(opened.raw)?;
     options.insert("apiVersion".into(), opened.api_version.into());
     options.insert("kind".into(), opened.kind.into());
@@ -198,7 +197,7 @@ mod tests {
     }
 
     proptest! {
-        /// Any bytes are opened or refused.
+        /// Arbitrary input is decoded or rejected, and never panics.
         #[test]
         fn never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
             let _ = open(&bytes);
@@ -206,7 +205,7 @@ mod tests {
             let _ = delete_options(&[MAGIC, &bytes].concat());
         }
 
-        /// What was put into an envelope comes out.
+        /// An envelope's contents survive a round trip.
         #[test]
         fn opens(raw in proptest::collection::vec(any::<u8>(), 0..64)) {
             let sealed = sealed("Secret", raw.clone());

@@ -1,26 +1,26 @@
-//! The protobuf wire format: numbered fields of a message, one after the other.
+//! The protobuf wire format: a message is a sequence of numbered fields.
 
-/// A field as it is on the wire.
+/// A field's value by wire type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wire<'a> {
     /// Integers and booleans.
     Number(u64),
-    /// Texts, bytes and messages.
+    /// Strings, bytes and messages.
     Bytes(&'a [u8]),
-    /// The bytes of a double, the lowest first.
+    /// The bytes of a double, little-endian.
     Double([u8; 8]),
-    /// Of four bytes, which no field of Kubernetes has.
+    /// A 32-bit fixed value, which no Kubernetes field uses.
     Other,
 }
 
-/// Why bytes are no message.
+/// The reason why bytes are not a valid message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum WireError {
     #[error("the message ends in the middle of a field")]
     Short,
-    #[error("a number has more than 64 bits")]
+    #[error("a varint has more than 64 bits")]
     Long,
-    #[error("a field has wire type {0}, which is not known")]
+    #[error("a field has the unknown wire type {0}")]
     Type(u64),
 }
 
@@ -34,7 +34,7 @@ impl<'a> Fields<'a> {
         Self { rest: message }
     }
 
-    /// The next field's number and value, or nothing at the end.
+    /// Returns the next field's number and value, or `None` at the end.
     pub fn next(&mut self) -> Result<Option<(u64, Wire<'a>)>, WireError> {
         if self.rest.is_empty() {
             return Ok(None);
@@ -53,7 +53,7 @@ impl<'a> Fields<'a> {
         Ok(Some((key >> 3, value)))
     }
 
-    /// The next number of a packed list, or nothing at the end.
+    /// Returns the next varint of a packed list, or `None` at the end.
     pub fn packed(&mut self) -> Result<Option<u64>, WireError> {
         if self.rest.is_empty() {
             return Ok(None);
@@ -61,7 +61,7 @@ impl<'a> Fields<'a> {
         self.number().map(Some)
     }
 
-    /// Seven bits a byte, the lowest first.
+    /// Reads a varint: seven bits per byte, least significant first.
     fn number(&mut self) -> Result<u64, WireError> {
         let mut number = 0;
         for shift in (0..64).step_by(7) {

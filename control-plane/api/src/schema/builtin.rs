@@ -1,6 +1,6 @@
-//! The schemas of Kubernetes' own kinds, from the merge-relevant extract of their OpenAPI document.
+//! The merge schemas of built-in kinds, loaded from an extract of Kubernetes' OpenAPI document.
 //!
-//! Form: `{"definitions": {name: node}, "roots": {"apps/v1 Deployment": name}}`, where a node has `type` or `ref`, and
+//! The format is `{"definitions": {name: node}, "roots": {"apps/v1 Deployment": name}}`, where a node has `type` or `ref`, and
 //! `fields`, `values`, `items`, `listType`, `listKeys`, `mapType`, `patchStrategy`, `patchMergeKey`, `default`.
 
 use std::{collections::BTreeMap, io::Read, sync::Arc};
@@ -12,16 +12,16 @@ use super::{
     TypeRef,
 };
 
-/// A merge schema that cannot be used.
+/// The reason why a merge schema failed to load.
 #[derive(Debug, thiserror::Error)]
 pub enum SchemaError {
-    /// It is no gzip.
+    /// The data is not valid gzip.
     #[error("the merge schema is not gzip: {0}")]
     Gzip(#[from] std::io::Error),
-    /// It is no JSON.
+    /// The data is not valid JSON.
     #[error("the merge schema is not JSON: {0}")]
     Json(#[from] serde_json::Error),
-    /// A part of it is missing.
+    /// A top-level key is missing.
     #[error("the merge schema has no {0}")]
     Missing(&'static str),
 }
@@ -34,7 +34,7 @@ pub struct Schemas {
     roots: BTreeMap<String, TypeId>,
 }
 
-/// Decompressed bytes that are read at most.
+/// The maximum decompressed size in bytes.
 const MAX_BYTES: u64 = 16 << 20;
 
 impl Schemas {
@@ -70,12 +70,12 @@ impl Schemas {
         })
     }
 
-    /// By definition name: `io.k8s.api.apps.v1.Deployment`.
+    /// Returns a schema by its definition name, such as `io.k8s.api.apps.v1.Deployment`.
     pub fn definition(&self, name: &str) -> Option<TypeRef> {
         self.definitions.get(name).map(|id| self.reference(*id))
     }
 
-    /// By kind: `apps/v1`, `Deployment`.
+    /// Returns a schema by API version and kind, such as `apps/v1` and `Deployment`.
     pub fn kind(&self, api_version: &str, kind: &str) -> Option<TypeRef> {
         self.roots
             .get(&format!("{api_version} {kind}"))
@@ -129,7 +129,7 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// A place is taken before the definition is read, so that it may refer to itself.
+    /// Returns the type of a definition. Its ID is reserved before it is read, so that it can refer to itself.
     fn definition(&mut self, name: &str) -> TypeId {
         if let Some(id) = self.done.get(name) {
             return *id;
@@ -183,7 +183,7 @@ impl<'a> Builder<'a> {
                 let mut fields = Vec::new();
                 for (name, schema) in node["fields"].as_object().into_iter().flatten() {
                     let mut field = self.field(schema);
-                    // A list, map or pointer that is always written is null when nothing is in it.
+                    // A list, map or pointer without `omitempty` is serialized as null when it is unset.
                     if field.zero.is_none()
                         && self.arena.builtin
                         && schema["default"].is_null()
@@ -255,7 +255,7 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// The default of a key field as the element's schema gives it, zero values included.
+    /// Returns the default of a key field from the element's schema, including zero values.
     fn key_default(&self, node: &Value, key: &str) -> Option<Value> {
         let items = &node["items"];
         let schema = match items["ref"].as_str() {

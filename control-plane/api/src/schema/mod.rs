@@ -1,8 +1,8 @@
-//! The merge schema: what server-side apply and strategic merge need to know of a kind's fields.
+//! The merge schema: the information about a kind's fields that server-side apply and strategic merge patch need.
 //!
 //! A schema is an arena of types; a [`TypeRef`] names one of them and keeps the arena alive. Types refer to each other by
-//! index, so recursive kinds (`JSONSchemaProps`) need no reference cycles. What a schema does not say is *untyped*: maps are
-//! granular, lists are atomic.
+//! index, so recursive kinds (`JSONSchemaProps`) need no reference cycles. A value that the schema does not describe is
+//! *untyped*: its maps are granular and its lists are atomic.
 
 mod builtin;
 mod native;
@@ -19,15 +19,15 @@ use serde_json::Value;
 
 pub(crate) use crate::by_name::ByName;
 
-/// Place of a type in its arena.
+/// The index of a type in its arena.
 pub(crate) type TypeId = u32;
 
-/// The type of everything that no schema describes. The first three places are the same in every arena.
+/// The type of untyped values. The first three indices are the same in every arena.
 pub(crate) const ANY: TypeId = 0;
 const ANY_MAP: TypeId = 1;
 const ANY_LIST: TypeId = 2;
 
-/// A scalar as far as merging tells them apart.
+/// The scalar types that merging distinguishes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scalar {
     Text,
@@ -37,10 +37,10 @@ pub(crate) enum Scalar {
     Any,
 }
 
-/// How the elements of a list are told apart.
+/// How the elements of a list are identified (`x-kubernetes-list-type`).
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum ListKind {
-    /// One value as a whole.
+    /// The list is replaced as a whole.
     Atomic,
     /// Scalars, each at most once.
     Set,
@@ -54,15 +54,15 @@ pub(crate) struct ListType {
     pub kind: ListKind,
 }
 
-/// The named fields of a map, in no order that means anything.
+/// The named fields of a map, in no meaningful order.
 pub(crate) type Fields = ByName<Box<str>, Field>;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MapType {
     pub fields: Fields,
-    /// The type of what is not named in `fields`; `None` when nothing else is allowed.
+    /// The type of the keys that are not in `fields`, or `None` if no other keys are allowed.
     pub element: Option<TypeId>,
-    /// One value as a whole.
+    /// Whether the map is replaced as a whole.
     pub atomic: bool,
 }
 
@@ -76,27 +76,27 @@ impl MapType {
 #[derive(Clone, Debug)]
 pub(crate) struct Field {
     pub type_: TypeId,
-    /// The field is there even when it is left out, with this zero value (`{}`, `""`, `0`): built-in kinds only, whose
-    /// struct fields cannot be absent.
+    /// The zero value (`{}`, `""`, `0`) that the field has when it is omitted. Only built-in kinds have one, because their
+    /// non-pointer struct fields cannot be absent.
     pub zero: Option<Value>,
     pub strategic: Strategic,
 }
 
-/// What strategic merge patch does with a field.
+/// A field's `patchStrategy` and `patchMergeKey`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Strategic {
-    /// Lists only: elements are merged and not replaced.
+    /// For lists: whether elements are merged instead of replaced.
     pub merge: bool,
-    /// Objects only: the patch's takes the place of what is there.
+    /// For objects: whether the patch's value replaces the live one.
     pub replace: bool,
-    /// Directive `$retainKeys` is honoured.
+    /// Whether the field has the `retainKeys` strategy.
     pub retain_keys: bool,
     pub merge_key: Option<Box<str>>,
 }
 
 #[derive(Clone, Debug)]
 pub(crate) enum Type {
-    /// Takes the form of the value.
+    /// Untyped: the value determines the type.
     Any,
     Scalar(Scalar),
     Map(MapType),
@@ -107,7 +107,7 @@ pub(crate) enum Type {
 #[derive(Debug)]
 pub(crate) struct Arena {
     types: Vec<Type>,
-    /// Absent fields have zero values and nulls mean absent, as in typed objects.
+    /// Whether absent fields have zero values and null means absent, as in built-in types.
     builtin: bool,
 }
 
@@ -133,14 +133,14 @@ impl Arena {
     }
 }
 
-/// One type in its arena, borrowed: what the walkers pass on.
+/// A borrowed type in its arena, which the recursive functions pass down.
 #[derive(Clone, Copy)]
 pub(crate) struct Ty<'a> {
     arena: &'a Arena,
     id: TypeId,
 }
 
-/// A type seen together with a value: untyped takes the value's form.
+/// A type resolved against a value, so that an untyped one has become a scalar, map or list.
 #[derive(Clone, Copy)]
 pub(crate) enum Form<'a> {
     Scalar(Scalar),
@@ -157,7 +157,7 @@ impl<'a> Ty<'a> {
         self.arena.builtin
     }
 
-    /// The form that this type gives `value`.
+    /// Resolves this type against `value`.
     pub(crate) fn form(self, value: &Value) -> Form<'a> {
         let types = &self.arena.types;
         let type_ = match (&types[self.id as usize], value) {
@@ -173,7 +173,7 @@ impl<'a> Ty<'a> {
         }
     }
 
-    /// The map that this type describes, when it does.
+    /// Returns the map type, if this type can be a map.
     pub(crate) fn map(self) -> Option<&'a MapType> {
         match &self.arena.types[self.id as usize] {
             Type::Map(map) => Some(map),
@@ -182,7 +182,7 @@ impl<'a> Ty<'a> {
         }
     }
 
-    /// The list that this type describes, when it does.
+    /// Returns the list type, if this type can be a list.
     pub(crate) fn list(self) -> Option<&'a ListType> {
         match &self.arena.types[self.id as usize] {
             Type::List(list) => Some(list),
@@ -191,12 +191,12 @@ impl<'a> Ty<'a> {
         }
     }
 
-    /// The type of a field or key; untyped when the map names none.
+    /// Returns the type of a field or key, which is untyped if the map does not describe it.
     pub(crate) fn child(self, map: &MapType, name: &str) -> Self {
         self.below(map, map.field(name))
     }
 
-    /// The same for a field that was looked up.
+    /// Returns the type of a field like [`Self::child`], for a field that was already looked up.
     pub(crate) fn below(self, map: &MapType, field: Option<&Field>) -> Self {
         self.at(match field {
             Some(field) => field.type_,
@@ -205,7 +205,7 @@ impl<'a> Ty<'a> {
     }
 }
 
-/// The schema of a kind. Cheap to clone.
+/// The merge schema of a kind. It is cheap to clone.
 #[derive(Clone)]
 pub struct TypeRef {
     arena: Arc<Arena>,
@@ -213,7 +213,7 @@ pub struct TypeRef {
 }
 
 impl TypeRef {
-    /// A custom resource without a schema: metadata as everywhere, else granular maps and atomic lists.
+    /// Returns the schema of a custom resource without one: standard metadata, and otherwise granular maps and atomic lists.
     pub fn untyped() -> Self {
         static UNTYPED: OnceLock<TypeRef> = OnceLock::new();
         UNTYPED
@@ -234,13 +234,12 @@ impl TypeRef {
             .clone()
     }
 
-    /// The schema of a custom resource, from the `openAPIV3Schema` of its definition. Never fails: what is not understood is
-    /// untyped.
+    /// Builds the schema of a custom resource from its CRD's `openAPIV3Schema`. It never fails: unrecognized parts are untyped.
     pub fn structural(schema: &Value) -> Self {
         structural::build(schema)
     }
 
-    /// Whether the kind is one of Kubernetes' own, with typed objects.
+    /// Returns whether this is the schema of a built-in Kubernetes kind.
     pub fn is_builtin(&self) -> bool {
         self.arena.builtin
     }

@@ -1,5 +1,5 @@
-//! The schemas of Kubernetes' own kinds that the merge document does not have, from the table of their messages: types
-//! and zero values are known from there; lists are atomic.
+//! Merge schemas for the built-in kinds that the OpenAPI extract lacks, derived from the protobuf message table. The table gives
+//! the types and zero values, and all lists are atomic.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -16,7 +16,7 @@ use crate::{
 };
 
 impl TypeRef {
-    /// The schema of one of Kubernetes' own kinds, when its message tells it.
+    /// Builds the schema of a built-in kind from its protobuf message. Returns `None` for CRDs, whose message is recursive.
     pub fn of_message(decoder: Decoder) -> Option<Self> {
         let mut arena = Arena::new(true);
         let metadata = builtin::object_meta(&mut arena);
@@ -102,7 +102,7 @@ impl Builder {
     }
 }
 
-/// The value that a field has when it is left out and written all the same.
+/// Returns the value with which an unset field is serialized, if it is always serialized.
 fn zero(field: &messages::Field) -> Option<Value> {
     match (field.count, field.form) {
         (Count::KeptList | Count::KeptMap, _) => Some(Value::Null),

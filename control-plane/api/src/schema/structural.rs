@@ -30,11 +30,11 @@ pub(super) fn build(schema: &Value) -> TypeRef {
     }
 }
 
-/// Where a schema stands.
+/// The position of a node in a schema.
 #[derive(Clone, Copy, Default)]
 struct Place {
     depth: usize,
-    /// It, or one around it, keeps unknown fields: a merge knows them then, though storing may drop them.
+    /// Whether this node or an ancestor preserves unknown fields. A merge then accepts them, though pruning may drop them later.
     is_open: bool,
 }
 
@@ -54,7 +54,7 @@ struct Reader {
 }
 
 impl Reader {
-    /// Gives a map the fields that every resource has.
+    /// Adds `apiVersion`, `kind` and `metadata` to a map.
     fn resource(&mut self, map: &mut MapType) {
         let text = self.arena.push(Type::Scalar(Scalar::Text));
         for (name, id) in [

@@ -1,14 +1,14 @@
-//! Fields of typed objects that their schema does not have.
+//! Pruning of unknown fields from built-in kinds by their merge schema.
 
 use serde_json::Value;
 
 use super::{Form, Ty, TypeRef};
 
-/// How many fields are named.
+/// The maximum number of unknown fields that are reported.
 const NAMED: usize = 512;
 
-/// Drops the fields that the schema of a built-in kind does not have, `metadata` of the object itself aside, and gives
-/// their paths in order. Places of which the schema says nothing keep everything.
+/// Drops the fields that a built-in kind's schema lacks, except in the object's own `metadata`, and returns their paths in order.
+/// Untyped values keep all their fields.
 pub(crate) fn drop(ty: &TypeRef, object: &mut Value) -> Vec<String> {
     let mut dropped = Vec::new();
     let ty = ty.ty();
@@ -25,7 +25,7 @@ pub(crate) fn drop(ty: &TypeRef, object: &mut Value) -> Vec<String> {
     dropped
 }
 
-/// Whether a field is known; what is below it is looked at.
+/// Returns whether a field is known, and prunes its children if so.
 fn field(ty: Ty<'_>, name: &str, value: &mut Value, path: &str, dropped: &mut Vec<String>) -> bool {
     let Some(map) = ty.map() else {
         return true;

@@ -1,7 +1,7 @@
-//! Validation of values.
+//! OpenAPI validation of values against a structural schema.
 //!
-//! An error at a place that did not change since the older state of the object is let through: a schema may become
-//! stricter than what is stored.
+//! Validation ratchets: errors in a value that is unchanged from the old object are ignored, because a schema may become
+//! stricter after objects were stored.
 
 use evenkeel_shared::field::{FieldError, FieldErrorKind};
 use serde_json::{Map, Number, Value};
@@ -10,10 +10,10 @@ use super::{
     Additional, Bound, Checks, JsonType, ListKind, Props, format, push_field, push_index, type_of,
 };
 
-/// Errors that are collected at most.
+/// The maximum number of errors that are collected.
 const MAX_ERRORS: usize = 1000;
 
-/// Checks a whole object. `old`: its older state.
+/// Validates an object. `old` is the stored object in an update.
 pub(crate) fn object(props: &Props, value: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let mut checker = Checker {
         path: String::new(),
@@ -28,7 +28,7 @@ pub(crate) fn object(props: &Props, value: &Value, old: Option<&Value>) -> Vec<F
     checker.errors
 }
 
-/// Checks a default: the paths of its errors are within it.
+/// Validates a default value. The paths of the errors are relative to it.
 pub(crate) fn default(props: &Props, value: &Value) -> Vec<FieldError> {
     let mut checker = Checker {
         path: String::new(),
@@ -50,7 +50,7 @@ impl Checker {
         }
     }
 
-    /// `Invalid value: 5: spec.x in body should be …`
+    /// Reports an error such as `Invalid value: 5: spec.x in body should be …`.
     fn invalid(&mut self, value: &Value, text: &str) {
         let text = format!("{} in body {text}", self.path);
         self.report(FieldError::invalid(self.path.clone(), value, &text));
@@ -109,7 +109,7 @@ impl Checker {
         if fits {
             return;
         }
-        // A format of texts is what the value lacks in the words of the reference server.
+        // If the schema has a format, kube-apiserver names the format as the expected type.
         match checks.and_then(|checks| checks.format.as_deref()) {
             Some(format) if props.type_ == Some(JsonType::Text) && !value.is_array() => {
                 let found = match value {
@@ -147,7 +147,7 @@ impl Checker {
         }
     }
 
-    /// The first fault of its length or letters is told alone.
+    /// Validates a string. Of the length and pattern errors, only the first is reported.
     fn text(&mut self, checks: &Checks, text: &str) {
         let value = || Value::from(text);
         let length = text.chars().count() as u64;
@@ -171,7 +171,7 @@ impl Checker {
         }
     }
 
-    /// Whether a number is one of those that its type and format have. The reference server tells the place in the text alone.
+    /// Checks that a number is in the range of its type and format. kube-apiserver puts the path only in the message.
     fn range(&mut self, props: &Props, checks: Option<&Checks>, number: &Number) {
         let format = checks.and_then(|checks| checks.format.as_deref());
         let whole = || whole(number);
@@ -207,7 +207,7 @@ impl Checker {
                 self.invalid(&value, &format!("should be a multiple of {}", show(factor)));
             }
         }
-        // Whole numbers are compared with whole limits.
+        // For an integer value, the limit is truncated to an integer.
         let limit_of = |bound: &Bound| match bound.value.as_f64() {
             Some(limit) if !number.is_f64() => limit.trunc(),
             limit => limit.unwrap_or_default(),
@@ -367,14 +367,14 @@ impl Checker {
         self.errors.truncate(MAX_ERRORS);
     }
 
-    /// What is wrong with a value under another schema at the same place.
+    /// Validates a value against an alternative schema at the same path, and returns the errors instead of recording them.
     fn attempt(&mut self, props: &Props, value: &Value, old: Option<&Value>) -> Vec<FieldError> {
         let mark = self.errors.len();
         self.node(props, value, old);
         self.errors.split_off(mark)
     }
 
-    /// An error without a place of its own: its text names it.
+    /// Reports a junctor error, which has its path only in the message.
     fn composite(&mut self, text: &str) {
         self.report(FieldError::invalid(
             "<nil>",
@@ -384,7 +384,7 @@ impl Checker {
     }
 }
 
-/// Each element with the one of the older list that is the same: lists without keys have none.
+/// Pairs each list element with the old element that has the same keys. Elements of lists without keys have none.
 pub(crate) fn with_counterparts<'a>(
     props: &'a Props,
     items: &'a [Value],
@@ -395,7 +395,7 @@ pub(crate) fn with_counterparts<'a>(
         _ => (&[][..], None),
     };
     let key = move |item: &'a Value| keys.iter().map(|key| item.get(key)).collect::<Vec<_>>();
-    // Of duplicates the first counts.
+    // Of duplicates, the first counts.
     let old = old.into_iter().flatten().rev().map(|old| (key(old), old));
     let old = old.collect::<std::collections::HashMap<_, _>>();
     items
@@ -403,13 +403,13 @@ pub(crate) fn with_counterparts<'a>(
         .map(move |item| (item, old.get(&key(item)).copied()))
 }
 
-/// A number without a fraction.
+/// Returns a number as an integer if it has no fraction.
 pub(crate) fn whole(number: &Number) -> Option<i64> {
     let float = || number.as_f64()?.to_string().parse().ok();
     number.as_i64().or_else(float)
 }
 
-/// Whether two values are the same to a schema: 1 is 1.0.
+/// Returns whether two values are equal for `enum` validation, where 1 equals 1.0.
 fn is_equal(a: &Value, b: &Value) -> bool {
     match (a, b) {
         (Value::Number(a), Value::Number(b)) => a == b || a.as_f64() == b.as_f64(),
@@ -422,7 +422,7 @@ pub(super) fn has_duplicates(items: &[Value]) -> bool {
     items.iter().any(|item| !seen.insert(item.to_string()))
 }
 
-/// A limit as the reference server prints it.
+/// Formats a limit as kube-apiserver does.
 fn show(number: &Number) -> String {
     match number.as_f64() {
         Some(float) if number.is_f64() => float.to_string(),

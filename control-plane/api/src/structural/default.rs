@@ -1,24 +1,24 @@
-//! Filling in defaults.
+//! Defaulting by a structural schema.
 
 use evenkeel_shared::json::limits::{Extent, MAX_WEIGHT};
 use serde_json::Value;
 
 use super::{Additional, Props};
 
-/// Fills in what is absent, and what is null where null is no value; then drops the other nulls that are no values.
+/// Sets the defaults of absent fields and of non-nullable nulls, and then drops the remaining non-nullable nulls.
 pub(crate) fn object(value: &mut Value, props: &Props) {
     absent(value, props);
     drop_nulls(value, props);
 }
 
-/// The first of that alone: an applied null that has no default stays, and is found to be wrong.
+/// Sets defaults without dropping nulls, so that an applied null without a default fails validation.
 pub(crate) fn absent(value: &mut Value, props: &Props) {
     if props.has_defaults {
         fill(value, props, &mut 0);
     }
 }
 
-/// Defaults have defaults, for each of their elements. It ends when so much was `added` that the object will be refused.
+/// Sets defaults recursively, also inside defaults. It stops once `added` is so large that the object will be rejected.
 fn fill(value: &mut Value, props: &Props, added: &mut usize) {
     if *added > MAX_WEIGHT {
         return;
@@ -73,7 +73,7 @@ fn fill_element(value: &mut Value, props: &Props, added: &mut usize) {
     }
 }
 
-/// A null where null is no value is absence.
+/// Drops the null fields that are not nullable, because they count as absent.
 fn drop_nulls(value: &mut Value, props: &Props) {
     match value {
         Value::Object(fields) => fields.retain(|name, value| {
@@ -108,7 +108,7 @@ mod tests {
 
     use super::super::{prune, read::read};
 
-    /// What was recorded of `crd-defaulting-pruning`.
+    /// The expected values come from the recorded scenario `crd-defaulting-pruning`.
     #[test]
     fn objects_are_completed_as_the_reference_server_does() {
         let props = read(&json!({"type": "object", "properties": {"spec": {
@@ -150,7 +150,7 @@ mod tests {
                 vec!["other", "spec.l[0].q", "spec.zzz"],
             ),
             (
-                "free places",
+                "preserved unknown fields",
                 json!({"apiVersion": "v1", "kind": "X", "metadata": {"name": "a"},
                     "spec": {"free": {"x": {"y": [1]}}, "any": {"kind": "K", "data": {"a": 1}}}}),
                 json!({"apiVersion": "v1", "kind": "X", "metadata": {"name": "a"},

@@ -1,4 +1,4 @@
-//! Objects within objects have a version, a kind and metadata that is sound.
+//! Validation and pruning of embedded resources (`x-kubernetes-embedded-resource`).
 
 use evenkeel_shared::{field::FieldError, validate::names};
 use serde_json::Value;
@@ -6,14 +6,14 @@ use serde_json::Value;
 use super::{Props, push_field, push_index};
 use crate::object::typed;
 
-/// What is wrong with the objects within an object.
+/// Validates the `apiVersion`, `kind` and `metadata` of an object's embedded resources.
 pub(crate) fn object(props: &Props, value: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
     node(props, value, &mut String::new(), &mut errors);
     errors
 }
 
-/// Drops what is unknown in the metadata of the objects within an object, and gives its paths.
+/// Drops the unknown metadata fields of an object's embedded resources, and returns their paths.
 pub(crate) fn prune(props: &Props, value: &mut Value) -> Vec<String> {
     let mut unknown = Vec::new();
     prune_node(props, value, &mut String::new(), &mut unknown);
@@ -21,7 +21,7 @@ pub(crate) fn prune(props: &Props, value: &mut Value) -> Vec<String> {
 }
 
 fn prune_node(props: &Props, value: &mut Value, path: &mut String, unknown: &mut Vec<String>) {
-    // What does not decode is told by the check.
+    // Metadata that fails to decode is reported by validation.
     if props.embedded
         && value["metadata"].is_object()
         && let Ok(fields) = typed::check_metadata(value)

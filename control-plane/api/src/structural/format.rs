@@ -1,4 +1,4 @@
-//! The formats of texts and numbers. A format that is not known here is not checked, as with the reference server.
+//! The OpenAPI formats of strings and numbers. As in kube-apiserver, unknown formats are not validated.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -32,7 +32,7 @@ const OF_TEXTS: [&str; 27] = [
     "k8s-long-name",
 ];
 
-/// Whether a format is checked for values of a type.
+/// Returns whether a format is validated for values of this type.
 pub(crate) fn is_known(type_: Option<&str>, name: &str) -> bool {
     match type_ {
         None | Some("string") => OF_TEXTS.contains(&name),
@@ -42,7 +42,7 @@ pub(crate) fn is_known(type_: Option<&str>, name: &str) -> bool {
     }
 }
 
-/// Whether a text has a format; true for formats that are not checked.
+/// Returns whether a string matches a format. Formats that are not validated always match.
 pub(crate) fn is_valid(name: &str, text: &str) -> bool {
     let hex = |text: &str| text.bytes().all(|byte| byte.is_ascii_hexdigit());
     match name {
@@ -77,7 +77,7 @@ pub(crate) fn is_valid(name: &str, text: &str) -> bool {
     }
 }
 
-/// A duration as Go writes it (`1h5m`), or with words (`3 days`).
+/// Accepts a Go duration (`1h5m`), or one with unit words (`3 days`).
 fn is_duration(text: &str) -> bool {
     const UNITS: [&str; 22] = [
         "ns",
@@ -179,7 +179,7 @@ fn is_rgb(text: &str) -> bool {
     })
 }
 
-/// A host's name: one label, with a dash behind its first letter at most, or several, of which the last has letters alone.
+/// Accepts one label whose only dash, if any, is its second character, or several labels of which the last is all letters.
 fn is_hostname(text: &str) -> bool {
     let is_label = |label: &str| {
         (1..=63).contains(&label.len())
@@ -205,7 +205,7 @@ fn is_hostname(text: &str) -> bool {
     }
 }
 
-/// A lower-case label, as Kubernetes names have them.
+/// Accepts a lower-case DNS label, as in Kubernetes names.
 fn is_name(text: &str) -> bool {
     !text.is_empty()
         && !text.starts_with('-')
@@ -243,7 +243,7 @@ fn is_isbn13(text: &str) -> bool {
         && weighed.map(|(d, n)| d * n).sum::<u32>().is_multiple_of(10)
 }
 
-/// The number of a card, whatever else stands between its digits.
+/// Accepts a credit card number by its length and Luhn checksum, and ignores all characters but digits.
 fn is_card(text: &str) -> bool {
     let digits = digits(text);
     let sum = digits
@@ -257,7 +257,7 @@ fn is_card(text: &str) -> bool {
     (13..=16).contains(&digits.len()) && sum.sum::<u32>().is_multiple_of(10)
 }
 
-/// `123-45-6789`, with dashes, blanks or nothing between.
+/// Accepts a US social security number such as `123-45-6789`, separated by dashes, spaces or nothing.
 fn is_social(text: &str) -> bool {
     let mut rest = text;
     for (place, length) in [3, 2, 4].into_iter().enumerate() {
@@ -272,7 +272,7 @@ fn is_social(text: &str) -> bool {
     rest.is_empty()
 }
 
-/// The domain of an address.
+/// Accepts the domain of an email address.
 fn is_domain(text: &str) -> bool {
     !text.is_empty()
         && text.len() <= 253
@@ -287,7 +287,7 @@ fn is_domain(text: &str) -> bool {
         })
 }
 
-/// An absolute URI, or a path.
+/// Accepts an absolute URI or an absolute path.
 fn is_uri(text: &str) -> bool {
     if text.chars().any(|c| c.is_whitespace() || c.is_control()) {
         return false;

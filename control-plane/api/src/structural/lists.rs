@@ -1,4 +1,4 @@
-//! Lists that are sets, or maps by some of their fields, have no element twice.
+//! Uniqueness validation for lists with `x-kubernetes-list-type` `set` or `map`.
 
 use std::collections::HashSet;
 
@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use super::{ListKind, Props, push_field, push_index};
 
-/// What occurs twice in the lists of an object.
+/// Returns an error for each duplicated element or key in an object's lists.
 pub(crate) fn object(props: &Props, value: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
     node(props, value, &mut String::new(), &mut errors);

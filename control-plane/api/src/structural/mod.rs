@@ -1,16 +1,16 @@
-//! What the structural schema of a CustomResourceDefinition says of values: which fields they have, what is filled in,
-//! what is dropped, and what is wrong with them.
+//! Pruning, defaulting and validation of custom resources by the structural schema of their CRD.
 //!
-//! The texts of errors are those of the reference server's OpenAPI validation.
+//! The error messages are those of kube-apiserver's OpenAPI validation.
 //!
-//! - [`read`]: from the JSON of a schema to [`Props`]
-//! - [`prune`]: dropping what no schema names
-//! - [`default`]: filling in defaults
-//! - [`check`]: validation, and what is let through because it did not change
-//! - [`format`]: the formats of texts
-//! - [`lists`]: set and map lists without duplicates
-//! - [`embedded`]: objects within objects
-//! - [`pattern`]: regular expressions and what is wrong with them
+//! - [`read`]: parses a schema into [`Props`]
+//! - [`prune`]: drops unknown fields
+//! - [`default`]: sets defaults
+//! - [`check`]: OpenAPI validation, with ratcheting
+//! - [`cel`]: CEL validation rules
+//! - [`format`](mod@format): string formats
+//! - [`lists`]: uniqueness in set and map lists
+//! - [`embedded`]: embedded resources
+//! - [`pattern`]: regular expressions
 
 pub(crate) mod cel;
 pub(crate) mod check;
@@ -29,7 +29,7 @@ use serde_json::{Number, Value};
 
 use self::cel::compile::Rule;
 
-/// The types of JSON values that a schema tells apart.
+/// The values of a schema's `type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum JsonType {
     Object,
@@ -65,7 +65,7 @@ impl JsonType {
     }
 }
 
-/// What a schema calls the type of a value.
+/// Returns the OpenAPI name of a value's type.
 pub(crate) fn type_of(value: &Value) -> &'static str {
     match value {
         Value::Null => "null",
@@ -78,24 +78,24 @@ pub(crate) fn type_of(value: &Value) -> &'static str {
     }
 }
 
-/// What is said of the fields that `properties` does not name.
+/// A schema's `additionalProperties`.
 #[derive(Debug, Default)]
 pub(crate) enum Additional {
-    /// Nothing: they are unknown.
+    /// Not specified, so fields outside `properties` are unknown.
     #[default]
     Unsaid,
-    /// They may be anything.
+    /// Additional fields may have any value.
     Any,
     Schema(Box<Props>),
 }
 
-/// How the elements of a list are told apart.
+/// How the elements of a list are identified (`x-kubernetes-list-type`).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum ListKind {
     #[default]
     Atomic,
     Set,
-    /// By these fields.
+    /// By these key fields.
     Map(Vec<String>),
 }
 
@@ -115,13 +115,13 @@ pub(crate) struct Props {
     pub atomic_map: bool,
     pub checks: Option<Box<Checks>>,
     pub rules: Vec<Rule>,
-    /// There are rules here or below.
+    /// Whether this node or a descendant has CEL rules.
     pub has_rules: bool,
-    /// There are defaults here or below.
+    /// Whether this node or a descendant has a default.
     pub has_defaults: bool,
 }
 
-/// What a value must be, beyond its type.
+/// The value validations of a schema node, beyond its type.
 #[derive(Debug, Default)]
 pub(crate) struct Checks {
     pub required: Vec<String>,
@@ -144,16 +144,16 @@ pub(crate) struct Checks {
     pub not: Option<Box<Props>>,
 }
 
-/// A limit of a number.
+/// A `minimum` or `maximum`.
 #[derive(Clone, Debug)]
 pub(crate) struct Bound {
     pub value: Number,
-    /// The limit itself is beyond it.
+    /// Whether the limit itself is excluded.
     pub exclusive: bool,
 }
 
 impl Props {
-    /// The schema of a field: what is said of it by name, else what is said of all others.
+    /// Returns the schema of a field from `properties`, or else from `additionalProperties`.
     pub fn field(&self, name: &str) -> Option<&Self> {
         self.properties.get(name).or(match &self.additional {
             Additional::Schema(schema) => Some(schema),
@@ -161,7 +161,7 @@ impl Props {
         })
     }
 
-    /// The schemas directly below this one.
+    /// Returns the direct subschemas.
     pub fn below(&self) -> impl Iterator<Item = &Self> {
         let additional = match &self.additional {
             Additional::Schema(schema) => Some(&**schema),
@@ -171,18 +171,18 @@ impl Props {
         properties.chain(additional).chain(self.items.as_deref())
     }
 
-    /// Whether null is a value here, and not absence.
+    /// Returns whether null is a valid value here, and does not count as absent.
     pub fn takes_null(&self) -> bool {
         self.nullable
     }
 }
 
-/// The fields that every object has, whatever its schema says of them.
+/// Returns whether a field is one that every resource has, whatever its schema says.
 pub(crate) fn is_object_field(name: &str) -> bool {
     matches!(name, "apiVersion" | "kind" | "metadata")
 }
 
-/// Appends the name of a field to a path.
+/// Appends a field name to a path, and returns the path's previous length.
 pub(crate) fn push_field(path: &mut String, name: &str) -> usize {
     let length = path.len();
     if !path.is_empty() {
@@ -192,7 +192,7 @@ pub(crate) fn push_field(path: &mut String, name: &str) -> usize {
     length
 }
 
-/// Appends an index to a path.
+/// Appends an index to a path, and returns the path's previous length.
 pub(crate) fn push_index(path: &mut String, index: usize) -> usize {
     use std::fmt::Write as _;
     let length = path.len();

@@ -1,12 +1,12 @@
-//! Regular expressions. Those of schemas are Go's, whose language this one nearly is.
+//! Compiles a schema's `pattern`. Kubernetes uses Go's regular expressions, whose syntax is nearly that of the `regex` crate.
 
 use regex::{Regex, RegexBuilder};
 use regex_syntax::ast::{ErrorKind, parse::Parser};
 
-/// A compiled pattern may take this many bytes.
+/// The maximum size of a compiled pattern in bytes.
 const MAX_SIZE: usize = 1 << 20;
 
-/// Compiles a pattern; the error is in Go's words.
+/// Compiles a pattern. Errors use the wording of Go's `regexp` package, as kube-apiserver's do.
 pub(crate) fn compile(text: &str) -> Result<Regex, String> {
     RegexBuilder::new(text)
         .size_limit(MAX_SIZE)

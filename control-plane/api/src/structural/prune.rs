@@ -1,13 +1,13 @@
-//! Dropping what no schema names.
+//! Pruning of the fields that a structural schema does not specify.
 
 use serde_json::Value;
 
 use super::{Additional, Props, is_object_field, push_field, push_index};
 
-/// How many dropped fields are named.
+/// The maximum number of pruned fields that are reported.
 const NAMED: usize = 512;
 
-/// Drops the unknown fields of a whole object, and gives their paths, sorted.
+/// Drops the unknown fields of a resource, and returns their sorted paths.
 pub(crate) fn object(value: &mut Value, props: &Props) -> Vec<String> {
     let mut pruner = Pruner {
         path: String::new(),
@@ -18,7 +18,7 @@ pub(crate) fn object(value: &mut Value, props: &Props) -> Vec<String> {
     pruner.dropped
 }
 
-/// Drops the unknown fields of a value that is no object of its own: a default.
+/// Drops the unknown fields of a value that is not a resource, such as a default, and returns their paths.
 pub(crate) fn value(value: &mut Value, props: &Props) -> Vec<String> {
     let mut pruner = Pruner {
         path: String::new(),
@@ -34,7 +34,7 @@ struct Pruner {
 }
 
 impl Pruner {
-    /// `is_object`: the value has the fields of an object whatever the schema says.
+    /// Prunes a value. With `is_resource` it keeps `apiVersion`, `kind` and `metadata`, whatever the schema says.
     fn fields(&mut self, value: &mut Value, props: &Props, is_object: bool) {
         match value {
             Value::Object(fields) => {
@@ -67,7 +67,7 @@ impl Pruner {
         }
     }
 
-    /// Whether a field is known; what is below it is pruned.
+    /// Returns whether a field is known, and prunes its children if so.
     fn field(&mut self, name: &str, value: &mut Value, props: &Props) -> bool {
         match (props.field(name), &props.additional) {
             (Some(props), _) => {
@@ -84,7 +84,7 @@ impl Pruner {
         }
     }
 
-    /// Below a place of which no schema says anything there are no fields.
+    /// Prunes a value that has no schema, which drops all its fields.
     fn nothing(&mut self, value: &mut Value) {
         self.fields(value, &Props::default(), false);
     }

@@ -1,21 +1,20 @@
-//! From the JSON of a structural schema to [`Props`]. What a valid definition cannot have is passed over: the definition
-//! was judged before.
+//! Parses a structural schema into [`Props`]. Invalid parts are skipped, because CRD validation rejects them.
 
 use serde_json::{Number, Value};
 
 use super::{Additional, Bound, Checks, JsonType, ListKind, Props, cel::compile, pattern};
 
-/// Schemas nested deeper than this are not read from there on. Definitions that go deeper are refused.
+/// The depth below which a schema is not parsed. CRD validation rejects deeper schemas.
 pub(crate) const MAX_DEPTH: usize = 64;
 
-/// Reads a schema.
+/// Parses a schema and compiles its CEL rules.
 pub(crate) fn read(schema: &Value) -> Props {
     let mut props = node(schema, 0);
     rules(&mut props, schema, true);
     props
 }
 
-/// Compiles the rules of a schema and of those in it, from the inside out.
+/// Compiles the rules of a schema and its subschemas, innermost first.
 fn rules(props: &mut Props, schema: &Value, root: bool) {
     for (name, below) in &mut props.properties {
         rules(below, &schema["properties"][name], false);
@@ -87,7 +86,7 @@ fn texts(list: &Value) -> Vec<String> {
         .collect()
 }
 
-/// The checks of a node; `None` when there are none.
+/// Parses the value validations of a node, or returns `None` if it has none.
 fn checks(schema: &Value, depth: usize) -> Option<Checks> {
     const CHECKS: [&str; 20] = [
         "required",

@@ -28,7 +28,7 @@ fn text(text: &str) -> String {
     text.to_owned()
 }
 
-/// As a client library writes it: all of its own fields are there, be they zero.
+/// Returns a Secret as client-go encodes it, with non-pointer fields present even when they are zero.
 fn secret() -> core::Secret {
     core::Secret {
         metadata: Some(meta::ObjectMeta {
@@ -390,7 +390,7 @@ fn a_schema_has_doubles_and_fields_of_several_shapes() {
 
 #[test]
 fn a_schema_is_no_deeper_than_json_may_be() {
-    // The field `not`, and `items` with its one schema.
+    // The field numbers of `not`, and of `items` with a single schema.
     for numbers in [&[28][..], &[1, 24]] {
         let nested = |levels| {
             let around = numbers.repeat(levels).into_iter();
@@ -410,7 +410,7 @@ fn a_schema_is_no_deeper_than_json_may_be() {
 }
 
 proptest! {
-    /// Whatever arrives, it is decoded or refused.
+    /// Arbitrary input is decoded or rejected, and never panics.
     #[test]
     fn no_bytes_panic(at in 0_usize..4000, byte in any::<u8>(), noise in proptest::collection::vec(any::<u8>(), 0..200)) {
         let mut bytes = deployment().encode_to_vec();

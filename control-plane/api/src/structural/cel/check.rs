@@ -1,4 +1,4 @@
-//! Whether the types of an expression fit together. What can only be known when it runs is let through.
+//! The CEL type checker. It accepts anything whose type is known only at run time.
 
 use kube_cel::cel::{
     IdedExpr,
@@ -7,7 +7,7 @@ use kube_cel::cel::{
 
 use super::{expand::KEYS, functions, position, position::Mention, types::Type};
 
-/// Errors that are told of one expression.
+/// The maximum number of errors that are reported for one expression.
 pub(super) const MAX_ERRORS: usize = 10;
 
 /// The names of types, which are values too.
@@ -24,8 +24,7 @@ pub(super) const TYPE_NAMES: [&str; 10] = [
     "type",
 ];
 
-/// The type of an expression in which these names have these types; or what is wrong with it, as the reference
-/// implementation prints it.
+/// Returns the type of an expression whose variables have the types in `names`, or its type errors in cel-go's format.
 pub(super) fn check<'p>(
     text: &str,
     expr: &IdedExpr,
@@ -60,7 +59,7 @@ pub(super) fn check<'p>(
 
 struct Checker<'p> {
     names: Vec<(String, Type<'p>)>,
-    /// What was mentioned so far, in the order of the text.
+    /// The tokens visited so far, in source order.
     seen: Vec<Mention>,
     errors: Vec<(Mention, usize, String)>,
 }
@@ -176,7 +175,7 @@ impl<'p> Checker<'p> {
         };
         let init = self.expr(&part.accu_init);
         let depth = self.names.len();
-        // The list of a map or filter is one of what is put into it.
+        // The accumulator of `map` or `filter` gets its element type from the loop step.
         let accumulated = match init {
             Type::List(_) => Type::Dyn,
             other => other,
@@ -232,7 +231,7 @@ impl<'p> Checker<'p> {
             }
             _ => {}
         }
-        // `sets.contains` is a function of its own.
+        // In `sets.contains` the target is a namespace, and part of the function's name.
         let space = call
             .target
             .as_deref()
@@ -249,7 +248,7 @@ impl<'p> Checker<'p> {
         let args = call.args.iter().map(|arg| self.expr(arg));
         let args = args.collect::<Vec<_>>();
         if matches!(target, Some(Type::Dyn)) || args.iter().any(|arg| matches!(arg, Type::Dyn)) {
-            // Which form it is shows when it runs; that there is one can be told now.
+            // The overload is chosen at run time, so only the function's existence can be checked now.
             if let Ok(result) = functions::result(&full, target.as_ref(), &args) {
                 return result.unwrap_or(Type::Dyn);
             }
@@ -273,7 +272,7 @@ impl<'p> Checker<'p> {
         let mut types = Vec::new();
         let mut mention = None;
         for (place, arg) in call.args.iter().enumerate() {
-            // The sign stands before the first operand, or before the second.
+            // The operator precedes the only operand, or the second of several.
             if (is_prefix || place == 1) && !synthetic {
                 mention = Some(self.mention(Mention::Operator(sign)));
             }
@@ -298,7 +297,7 @@ fn no_overload(name: &str, target: Option<&Type<'_>>, args: &[Type<'_>]) -> Stri
     format!("found no matching overload for '{name}' applied to '{target}({args})'")
 }
 
-/// How an operator is written.
+/// Returns the source symbol of an operator function.
 fn operator(function: &str) -> Option<&'static str> {
     Some(match function {
         "_==_" => "==",
@@ -322,7 +321,7 @@ fn operator(function: &str) -> Option<&'static str> {
     })
 }
 
-/// The type that elements have in common.
+/// Returns the common type of the elements, or `dyn` if they have none.
 fn joined(types: Vec<Type<'_>>) -> Type<'_> {
     let mut types = types.into_iter();
     let Some(first) = types.next() else {
@@ -335,7 +334,7 @@ fn joined(types: Vec<Type<'_>>) -> Type<'_> {
     }
 }
 
-/// The type of an operator's result; `None` when it does not take these operands.
+/// Returns the result type of an operator, or `None` if it does not accept these operands.
 fn combined<'p>(function: &str, types: &[Type<'p>]) -> Option<Type<'p>> {
     let is_bool = |type_: &Type<'_>| matches!(type_, Type::Bool | Type::Dyn);
     match (function, types) {

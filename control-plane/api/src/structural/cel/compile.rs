@@ -1,4 +1,4 @@
-//! From the text of a rule to something that runs.
+//! Compiles CEL validation rules: parsing, macro expansion, type checking and cost instrumentation.
 
 use evenkeel_shared::field::FieldErrorKind;
 use kube_cel::cel::{IdedExpr, common::ast::Expr, parser::Parser};
@@ -13,13 +13,13 @@ use super::{
 };
 use crate::structural::Props;
 
-/// Expressions may be this long, in bytes.
+/// The maximum length of an expression in bytes.
 const MAX_LENGTH: usize = 16 << 10;
-/// The parser goes on after a syntax error, at a cost that grows fast. It has the reference server's words for one, and is
-/// asked for them when no more than so many bytes follow, with so many open brackets and conditionals.
+/// The parser gives kube-apiserver's message for a syntax error, but its error recovery gets expensive quickly. It is run on
+/// invalid input only if at most this many bytes, and this many opening brackets and conditionals, follow the error.
 const AFTER_ERROR: (usize, usize) = (200, 12);
 
-/// A rule that can run.
+/// A compiled validation rule.
 #[derive(Clone, Debug)]
 pub(crate) struct Rule {
     pub text: String,
@@ -27,22 +27,22 @@ pub(crate) struct Rule {
     pub message: String,
     pub message_expression: Option<IdedExpr>,
     pub reason: Option<FieldErrorKind>,
-    /// Behind the path of the value, with its dot or bracket.
+    /// The rule's `fieldPath`, with its leading dot or bracket. It is appended to the path of the value.
     pub field_path: String,
-    /// It compares with the older value.
+    /// Whether this is a transition rule, one that refers to `oldSelf`.
     pub uses_old: bool,
-    /// It also runs when there is no older value.
+    /// Whether the rule also runs when there is no old value (`optionalOldSelf`).
     pub optional_old: bool,
 }
 
-/// What is wrong with a rule.
+/// A compilation error, by the field of the rule that has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Problem {
     Rule(String),
     MessageExpression(String),
 }
 
-/// Compiles the rule of a schema. `root`: the schema is that of whole objects.
+/// Compiles a rule of the schema node `props`. `root` says whether that node is the root of the resource.
 pub(crate) fn rule(rule: &Json, props: &Props, root: bool) -> Result<Rule, Problem> {
     let text = |field: &str| rule[field].as_str().unwrap_or_default().trim().to_owned();
     let optional_old = rule["optionalOldSelf"] == true;
@@ -95,7 +95,7 @@ pub(crate) fn rule(rule: &Json, props: &Props, root: bool) -> Result<Rule, Probl
     })
 }
 
-/// Says by how much something is over what the reference server allows.
+/// Returns kube-apiserver's message for a cost that exceeds its budget.
 pub(crate) fn too_dear(what: &str, cost: u64, budget: u64) -> String {
     let factor = cost as f64 / budget as f64;
     let factor = if factor > 100.0 {
@@ -137,7 +137,7 @@ fn parse(text: &str) -> Result<IdedExpr, String> {
             }
         }
     }
-    // The parser miscounts once it is beyond a limit of its own, so that it gets none.
+    // The parser miscounts once it exceeds its own recursion limit, so that limit is disabled. The precheck bounds the depth.
     let parser = Parser::new().max_recursion_depth(u16::MAX - 1);
     parser
         .enable_optional_syntax(true)
@@ -154,7 +154,7 @@ fn mentions(expr: &IdedExpr, name: &str) -> bool {
     found
 }
 
-/// A rule as error texts show it: with all fields of the reference server's own type, in their order.
+/// Formats a rule for error messages, with all fields of kube-apiserver's internal type in their order.
 pub(crate) fn shown(rule: &Json) -> String {
     let text = |field: &str| Json::from(rule[field].as_str().unwrap_or_default());
     evenkeel_shared::field::without_html(&format!(
@@ -299,7 +299,7 @@ mod tests {
     }
 
     proptest! {
-        /// Any text compiles or is refused.
+        /// Arbitrary input compiles or is rejected, and never panics.
         #[test]
         fn never_panics(text in "[a-z(){}\\[\\].,'\" 0-9=<>&|!?:+*/%-]{0,60}", before in "(self\\.[nsl]( == |\\.all\\(x, )?)?") {
             let _ = rule(&json!({"rule": format!("{before}{text}"), "messageExpression": text}), &props(), true);

@@ -1,4 +1,4 @@
-//! What an expression costs at most. One is the cost of one node of it, once.
+//! An upper bound on the cost of an expression for a given object. Evaluating one AST node once costs 1.
 
 use kube_cel::cel::{
     IdedExpr,
@@ -12,10 +12,10 @@ use super::{
     types::escape,
 };
 
-/// What all rules of one request may cost.
+/// The cost limit of all rules of one request.
 pub(super) const REQUEST_LIMIT: u64 = 10_000_000;
 
-/// The cost of an expression when ranges have this many elements, save those that are written out.
+/// Returns the cost of an expression if every comprehension range, other than a list literal, has this many elements.
 pub(super) fn estimate(expr: &IdedExpr, elements: u64) -> u64 {
     Costs {
         count: &|_, _| elements,
@@ -23,7 +23,7 @@ pub(super) fn estimate(expr: &IdedExpr, elements: u64) -> u64 {
     .of(expr, &mut Vec::new())
 }
 
-/// The cost of an expression over these values of names.
+/// Returns the maximum cost of an expression for these variable values.
 pub(super) fn actual(expr: &IdedExpr, names: &[(&str, &Json)]) -> u64 {
     let most = names
         .iter()
@@ -37,11 +37,11 @@ pub(super) fn actual(expr: &IdedExpr, names: &[(&str, &Json)]) -> u64 {
     Costs { count: &count }.of(expr, &mut Vec::new())
 }
 
-/// The variable of a comprehension, and what it runs over.
+/// The variable of a comprehension, and its range.
 type Binding<'e> = (&'e str, &'e IdedExpr);
 
 struct Costs<'c> {
-    /// How many elements a range has at most, within these comprehensions.
+    /// Returns the maximum number of elements of a range, given the enclosing comprehensions.
     count: &'c dyn Fn(&IdedExpr, &[Binding<'_>]) -> u64,
 }
 
@@ -79,10 +79,10 @@ impl Costs<'_> {
     }
 }
 
-/// Values that are followed at most, to learn how large a range is.
+/// The maximum number of values that are inspected to find the size of a range.
 const FOLLOWED: usize = 10_000;
 
-/// The values that a path of fields may have. `None`: the expression is something else.
+/// Returns the values that a field path can evaluate to, or `None` if the expression is no such path or there are too many.
 fn values<'v>(
     expr: &IdedExpr,
     names: &[(&str, &'v Json)],
@@ -125,7 +125,7 @@ fn length(value: &Json) -> u64 {
     }
 }
 
-/// The most elements or letters that anything in a value has.
+/// Returns the largest element count or string length anywhere in a value.
 fn largest(value: &Json) -> u64 {
     match value {
         Json::Array(items) => items.iter().map(largest).fold(length(value), u64::max),

@@ -146,7 +146,7 @@ impl<'p> Shape<'p> {
     }
 }
 
-/// The cost of reading a string of this length once.
+/// Returns the cost of reading a string of this length once.
 fn traversal(length: u64) -> u64 {
     length.div_ceil(10)
 }

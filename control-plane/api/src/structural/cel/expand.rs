@@ -1,5 +1,5 @@
-//! Macros that the parser leaves alone: `cel.bind`, and those over the keys and values of maps and the indices and
-//! elements of lists. The name that stands for a value is put in place.
+//! Expands the macros that the parser does not: `cel.bind`, and the two-variable comprehensions over maps and lists. The bound
+//! variable is replaced by its value.
 
 use kube_cel::cel::{
     IdedExpr,
@@ -10,23 +10,23 @@ use kube_cel::cel::{
 
 use super::precheck::MAX_DEPTH;
 
-/// What a comprehension has made so far.
+/// The accumulator variable of a comprehension.
 pub(super) const ACCUMULATOR: &str = "@result";
 
-/// Gives the keys of a map, or the indices of a list.
+/// The internal function that returns the keys of a map or the indices of a list.
 pub(super) const KEYS: &str = "@keys";
 
-/// Expressions larger than this are refused; putting values in place could make them so.
+/// The maximum number of AST nodes. Substitution could otherwise grow an expression exponentially.
 const MAX_NODES: usize = 10_000;
 
-/// Expands what there is to expand. `None`: the expression becomes too large.
+/// Expands all macros. Returns `None` if the expression becomes too large or too deep.
 pub(super) fn expand(mut expr: IdedExpr) -> Option<IdedExpr> {
     let mut room = MAX_NODES.checked_sub(nodes(&expr));
     walk(&mut expr, &mut room);
     (room.is_some() && depth(&expr) <= MAX_DEPTH).then_some(expr)
 }
 
-/// How many nodes may still be added; `None`: more were wanted.
+/// The number of nodes that may still be added, or `None` once the limit is exceeded.
 type Room = Option<usize>;
 
 fn depth(expr: &IdedExpr) -> usize {
@@ -41,7 +41,7 @@ fn nodes(expr: &IdedExpr) -> usize {
     sum
 }
 
-/// Looks at everything directly below an expression, in the order of the text.
+/// Visits the direct children of an expression in source order.
 pub(super) fn children<'e>(expr: &'e IdedExpr, look: &mut dyn FnMut(&'e IdedExpr)) {
     match &expr.expr {
         Expr::Call(call) => {
@@ -75,7 +75,7 @@ pub(super) fn children<'e>(expr: &'e IdedExpr, look: &mut dyn FnMut(&'e IdedExpr
     }
 }
 
-/// The same, to change it.
+/// Visits the direct children of an expression mutably.
 pub(super) fn children_mut(expr: &mut IdedExpr, change: &mut dyn FnMut(&mut IdedExpr)) {
     match &mut expr.expr {
         Expr::Call(call) => {
@@ -127,7 +127,7 @@ fn name(expr: &IdedExpr) -> Option<&str> {
     }
 }
 
-/// `cel.bind(x, value, body)`
+/// Expands `cel.bind(x, value, body)`.
 fn bind(call: &CallExpr, room: &mut Room) -> Option<Expr> {
     let [variable, value, body] = call.args.as_slice() else {
         return None;
@@ -141,7 +141,7 @@ fn bind(call: &CallExpr, room: &mut Room) -> Option<Expr> {
     Some(body.expr)
 }
 
-/// `map.all(key, value, body)` and its like.
+/// Expands a two-variable comprehension, such as `map.all(key, value, body)`.
 fn over_pairs(call: &CallExpr, room: &mut Room) -> Option<Expr> {
     let target = call.target.as_deref()?;
     let [key, value, rest @ ..] = call.args.as_slice() else {
@@ -233,7 +233,7 @@ pub(super) fn make_call(function: &str, args: Vec<IdedExpr>) -> IdedExpr {
     }))
 }
 
-/// Puts a value in the place of a name, save where the name means something else.
+/// Replaces a variable with a value, except where a comprehension shadows it.
 fn put(expr: &mut IdedExpr, variable: &str, value: &IdedExpr, room: &mut Room) {
     if name(expr) == Some(variable) {
         *room = room.and_then(|room| room.checked_sub(nodes(value) - 1));

@@ -1,12 +1,12 @@
-//! The functions of expressions, with their types.
+//! The signatures of the CEL functions, for the type checker.
 
 use super::types::Type;
 
-/// One form of a function: name, target (empty: a global one), arguments, result.
+/// One overload of a function: name, receiver (empty for a global function), arguments and result.
 ///
-/// Types are letters: `a` anything, `b` bool, `i` int, `u` uint, `d` double, `s` text, `y` bytes, `t` time, `r`
-/// duration, `l` list, `L` list of texts, `m` map, `o` optional, `e` the element of the target, `E` what the argument or
-/// target holds, `T` a type, `q` quantity, `v` semantic version, `U` URL, `p` IP address, `c` network, `n` named format.
+/// Each type is a letter: `a` any, `b` bool, `i` int, `u` uint, `d` double, `s` string, `y` bytes, `t` timestamp, `r` duration,
+/// `l` list, `L` list of strings, `m` map, `o` optional, `O` optional of the argument, `e` and `E` the receiver's element or
+/// value, `T` type, `q` quantity, `v` semantic version, `U` URL, `p` IP address, `c` CIDR, `n` named format.
 type Form = (&'static str, &'static str, &'static str, char);
 
 const FORMS: &[Form] = &[
@@ -171,10 +171,10 @@ const FORMS: &[Form] = &[
     ("orValue", "o", "a", 'E'),
 ];
 
-/// Names that only stand before a function: `sets.contains`.
+/// The namespaces of qualified function names, such as `sets` in `sets.contains`.
 pub(super) const SPACES: [&str; 5] = ["sets", "strings", "ip", "format", "optional"];
 
-/// The result of a function, or `None` when no form of it fits; `Err`: there is no such function.
+/// Returns the result type of a call, `None` if no overload matches, or `Err` if the function does not exist.
 pub(super) fn result<'p>(
     name: &str,
     target: Option<&Type<'p>>,
@@ -214,7 +214,7 @@ pub(super) fn result<'p>(
     }))
 }
 
-/// The type of a letter.
+/// Returns the type that a letter of [`Overload`] stands for.
 fn named<'p>(letter: char) -> Type<'p> {
     match letter {
         'b' => Type::Bool,

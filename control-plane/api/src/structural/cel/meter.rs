@@ -1,7 +1,7 @@
-//! What rules cost while they run: the rounds of their loops, and the size of what they make.
+//! Run-time cost accounting for CEL rules: loop iterations, and the size of the values that a rule builds.
 //!
-//! [`cost`] knows beforehand what loops over an object cost. It does not know what a rule makes itself, and a text that is
-//! doubled forty times is all the memory there is. So whatever is put into something larger is paid for first.
+//! [`cost`] bounds the loops over an object in advance, but not the values that a rule builds, and a string that is doubled forty
+//! times exhausts the memory. A value is therefore charged for before it becomes part of a larger one.
 
 use std::{cell::Cell, sync::Arc};
 
@@ -17,21 +17,21 @@ use super::{
     expand::{ACCUMULATOR, children_mut, literal, make_call},
 };
 
-/// Gives its argument, and pays for its size.
+/// The internal function that charges for the size of its argument and returns it.
 const SIZE: &str = "@size";
-/// Gives its first argument, and pays the second.
+/// The internal function that charges its second argument for a loop iteration and returns the first.
 const ROUND: &str = "@round";
 
-/// So many bytes of text cost as much as one element.
+/// The number of string bytes that cost as much as one element.
 const BYTES: usize = 4;
 
 thread_local! {
-    /// What the expression that runs on this thread may still cost; `None`: it wanted more. The interpreter hands
-    /// functions nothing that they could change.
+    /// The remaining budget of the expression that runs on this thread, or `None` once it is exceeded. It is thread-local
+    /// because the interpreter passes no mutable state to functions.
     static LEFT: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
-/// Runs an expression that was [instrumented](instrument). `None`: it costs more than is `left`.
+/// Evaluates an [instrumented](instrument) expression. Returns `None` if it exceeds the `remaining` budget.
 pub(super) fn run(expr: &IdedExpr, context: &Context<'_>, left: &mut u64) -> Option<ResolveResult> {
     LEFT.set(Some(std::mem::take(left)));
     let result = Value::resolve(expr, context);
@@ -39,7 +39,7 @@ pub(super) fn run(expr: &IdedExpr, context: &Context<'_>, left: &mut u64) -> Opt
     Some(result)
 }
 
-/// Puts the payments into an expression.
+/// Inserts the calls that charge costs into an expression.
 pub(super) fn instrument(expr: &mut IdedExpr) {
     children_mut(expr, &mut instrument);
     match &mut expr.expr {
@@ -70,7 +70,7 @@ fn pay_for(part: &mut IdedExpr) {
     }
 }
 
-/// What a payment was put around, if the expression is one.
+/// Returns the original expression, if this one is a call that [`instrument`] wrapped around it.
 pub(super) fn within(expr: &IdedExpr) -> Option<&IdedExpr> {
     match &expr.expr {
         Expr::Call(call) if matches!(call.func_name.as_str(), SIZE | ROUND) => call.args.first(),
@@ -78,7 +78,7 @@ pub(super) fn within(expr: &IdedExpr) -> Option<&IdedExpr> {
     }
 }
 
-/// Adds the payments, and replaces the functions whose result is as large as the product of their arguments.
+/// Registers the charging functions, and metered versions of `replace` and `join`, whose output can be quadratic in their input.
 pub(super) fn register(context: &mut Context<'_>) {
     context.add_function(SIZE, |value: Value| pay(size(&value)).map(|()| value));
     context.add_function(ROUND, |value: Value, price: u64| pay(price).map(|()| value));
@@ -116,7 +116,7 @@ fn size(value: &Value) -> u64 {
     }
 }
 
-/// A negative count means all.
+/// Implements `replace`. A negative count replaces all occurrences.
 fn replace(This(text): This<Arc<String>>, Arguments(args): Arguments) -> ResolveResult {
     let (old, new, most) = match args.as_slice() {
         [Value::String(old), Value::String(new)] => (old, new, -1),

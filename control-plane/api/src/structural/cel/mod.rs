@@ -1,16 +1,15 @@
-//! The rules of schemas (`x-kubernetes-validations`), in CEL. The language itself is `kube-cel`'s; what is here is what
-//! the API server adds: types from schemas, errors in its words, bounds of what a rule may cost, and which rules an
-//! update has to fulfil.
+//! CEL validation rules (`x-kubernetes-validations`). The `kube-cel` crate implements the language. This module adds what
+//! kube-apiserver adds: types derived from schemas, its error messages, cost limits, transition rules and ratcheting.
 //!
-//! - [`compile`]: from the text of a rule to something that runs, or what is wrong with it
-//! - [`precheck`]: whether a text may be given to the parser
-//! - [`expand`]: macros that the parser leaves alone
-//! - [`types`]: the types of expressions, and those of schemas
-//! - [`check`]: whether the types of an expression fit, and [`functions`] what functions there are
-//! - [`position`]: where in the text something is
-//! - [`estimate`]: what a rule may cost by its schema, [`cost`]: on one object, and [`meter`]: while it runs
-//! - [`value`]: JSON as values of the language
-//! - [`run`]: all rules of a schema over an object
+//! - [`compile`]: compiles a rule
+//! - [`precheck`]: checks syntax and depth cheaply before parsing
+//! - [`expand`]: expands the macros that the parser does not
+//! - [`types`]: CEL types, and their derivation from schemas
+//! - [`check`]: the type checker, with the signatures in [`functions`]
+//! - [`position`]: source positions for error messages
+//! - [`estimate`]: a rule's cost from its schema; [`cost`]: its cost for one object; [`meter`]: its cost at run time
+//! - [`value`]: converts JSON to CEL values
+//! - [`run`]: evaluates all rules of a schema on an object
 
 mod check;
 pub(crate) mod compile;

@@ -1,7 +1,7 @@
-//! Where in the text of an expression something is. The parser keeps no places, so that the n-th mention of a thing in
-//! the tree is the n-th mention of it in the text.
+//! Source positions for CEL error messages. The parser keeps no positions, so the n-th occurrence of a token in the AST is
+//! matched with its n-th occurrence in the source.
 
-/// Something that is written in the text of an expression.
+/// A token that an error can point to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Mention {
     /// An operator: `==`, `in`, `?`, `[`.
@@ -14,7 +14,7 @@ pub(super) enum Mention {
     Call(String),
 }
 
-/// The mentions of a text, with their columns, counted from 1.
+/// Returns the tokens of an expression with their columns, counted from 1.
 pub(super) fn mentions(text: &str) -> Vec<(Mention, usize)> {
     const OPERATORS: [&str; 17] = [
         "==", "!=", "<=", ">=", "&&", "||", "<", ">", "+", "-", "*", "/", "%", "!", "?", "[", "in",
@@ -74,7 +74,7 @@ pub(super) fn mentions(text: &str) -> Vec<(Mention, usize)> {
     found
 }
 
-/// Where a text ends that begins here.
+/// Returns the index after the string literal that begins at `start`.
 fn end_of_text(letters: &[char], start: usize) -> usize {
     let quote = letters[start];
     let long = letters[start..].starts_with(&[quote; 3]);
@@ -92,9 +92,9 @@ fn end_of_text(letters: &[char], start: usize) -> usize {
     letters.len()
 }
 
-/// An error as the reference implementation prints it, with the line that it is in.
+/// Formats an error as cel-go does, with the source line and a caret.
 pub(super) fn error(text: &str, column: usize, why: &str) -> String {
-    // Columns count letters of the whole text; lines split them.
+    // `column` counts characters from the start of the expression, so convert it to a line and a column.
     let mut left = column.saturating_sub(1);
     for (number, line) in (1..).zip(text.split('\n')) {
         let length = line.chars().count();

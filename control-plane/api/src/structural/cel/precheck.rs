@@ -1,21 +1,21 @@
-//! A first reading of an expression, in time and stack that its length does not blow up.
+//! A syntax and depth check that runs before the CEL parser, in linear time and with bounded stack use.
 //!
-//! The parser needs both to be seen to: it goes down a chain such as `1+1+…` by recursion, and after a syntax error it takes
-//! seconds and hundreds of megabytes to find the next thousand. The grammar is that of CEL's language definition, without
-//! messages (`Name{…}`), of which schemas have none.
+//! The parser bounds neither: it recurses along a chain such as `1+1+…`, and after a syntax error it can take seconds and
+//! hundreds of megabytes to find the next thousand. The grammar is that of the CEL language definition, without message
+//! literals (`Name{…}`), because schemas define no message types.
 
-/// Brackets, conditionals and the links of a chain of operators or fields may be nested this deep.
+/// The maximum nesting depth. Brackets, conditionals and each link of an operator or field chain count as one level.
 pub(super) const MAX_DEPTH: usize = 100;
 
-/// Why an expression is not sound.
+/// The reason why an expression was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Flaw {
     TooDeep,
-    /// At this byte.
+    /// A syntax error at this byte offset.
     Syntax(usize),
 }
 
-/// Finds the first flaw.
+/// Checks an expression and returns the first error.
 pub(super) fn check(text: &str) -> Result<(), Flaw> {
     let mut reader = Reader {
         length: text.len(),
@@ -27,7 +27,7 @@ pub(super) fn check(text: &str) -> Result<(), Flaw> {
     reader.must(reader.rest.is_empty())
 }
 
-/// The depth of what was read.
+/// The depth of the subexpression that was read.
 type Depth = Result<usize, Flaw>;
 
 fn deeper(depth: usize) -> Depth {
@@ -38,9 +38,9 @@ fn deeper(depth: usize) -> Depth {
 
 struct Reader<'t> {
     length: usize,
-    /// From the next token on.
+    /// The input from the next token on.
     rest: &'t str,
-    /// Expressions that have begun and not ended.
+    /// The number of expressions that are currently open.
     open: usize,
 }
 
@@ -57,7 +57,7 @@ impl<'t> Reader<'t> {
         Ok(depth)
     }
 
-    /// The parser makes a balanced tree of these.
+    /// Reads a chain of `||` and `&&`. It adds no depth, because the parser builds a balanced tree from it.
     fn logic(&mut self) -> Depth {
         let mut depth = self.chain()?;
         while self.take("||") || self.take("&&") {
@@ -124,7 +124,7 @@ impl<'t> Reader<'t> {
         deeper(inner)
     }
 
-    /// Of a list or a map, with its end.
+    /// Reads the elements of a list or map literal, and its closing bracket.
     fn elements(&mut self, end: &str) -> Depth {
         let (mut depth, mut more) = (0, !self.take(","));
         while more && !self.rest.starts_with(end) {
@@ -139,7 +139,7 @@ impl<'t> Reader<'t> {
         self.expect(end).map(|()| depth)
     }
 
-    /// A name, and its arguments if it has any.
+    /// Reads a name, and its arguments if it is a call.
     fn call(&mut self) -> Depth {
         self.name()?;
         if !self.take("(") || self.take(")") {
@@ -152,7 +152,7 @@ impl<'t> Reader<'t> {
         self.expect(")").map(|()| depth)
     }
 
-    /// A name that may be in backquotes.
+    /// Reads a field name, which may be in backquotes.
     fn field(&mut self) -> Result<(), Flaw> {
         let Some(quoted) = self.rest.strip_prefix('`') else {
             return self.name();
@@ -195,7 +195,7 @@ impl<'t> Reader<'t> {
         holds.then_some(()).ok_or(Flaw::Syntax(here))
     }
 
-    /// Goes past a token, and past the spaces and comments behind it.
+    /// Skips a token and the whitespace and comments after it.
     fn skip(&mut self, length: usize) {
         self.rest = self.rest[length..].trim_ascii_start();
         while self.rest.starts_with("//") {
@@ -207,7 +207,7 @@ impl<'t> Reader<'t> {
 
 const CONSTANTS: [&str; 3] = ["true", "false", "null"];
 
-/// The length of the number that a text begins with.
+/// Returns the length of the number literal at the start of `text`.
 fn number(text: &[u8], signed: bool) -> Option<usize> {
     let digits = |from: usize, fits: fn(&u8) -> bool| {
         let count = text.iter().skip(from).take_while(|byte| fits(byte)).count();
@@ -225,7 +225,7 @@ fn number(text: &[u8], signed: bool) -> Option<usize> {
     exponent.or(fraction).or(integer.map(whole))
 }
 
-/// The length of the string or bytes that a text begins with.
+/// Returns the length of the string or bytes literal at the start of `text`.
 fn string(text: &[u8]) -> Option<usize> {
     let mut at = usize::from(b"bB".contains(text.first()?));
     let is_raw = b"rR".contains(text.get(at)?);
@@ -244,7 +244,7 @@ fn string(text: &[u8]) -> Option<usize> {
     Some(at + end.len())
 }
 
-/// The length of what follows a backslash.
+/// Returns the length of the escape sequence after a backslash.
 fn escape(text: &[u8]) -> Option<usize> {
     let (length, radix) = match text.first()? {
         b'0'..=b'3' => (3, 8),

@@ -1,9 +1,9 @@
-//! All rules of a schema over an object.
+//! Evaluates all CEL rules of a schema on an object.
 //!
-//! 1. A rule that compares with the older value runs only when there is one, or says that it may be absent.
-//! 2. Elements of lists without keys have no older value.
-//! 3. A value that did not change may break a rule that it broke before.
-//! 4. When the rules have cost too much, the rest of them is not looked at and the object is refused.
+//! 1. A transition rule runs only if there is an old value, or if it sets `optionalOldSelf`.
+//! 2. Elements of lists without keys have no old value.
+//! 3. Ratcheting: rule failures on an unchanged value are ignored.
+//! 4. When the cost budget is exhausted, the remaining rules are skipped and the object is rejected.
 
 use std::sync::OnceLock;
 
@@ -19,10 +19,10 @@ use super::{
 };
 use crate::structural::{Props, check::with_counterparts, push_field, push_index};
 
-/// Messages that an expression makes are cut to this many bytes.
+/// The maximum length in bytes of a `messageExpression` result. A longer one is replaced by the rule's static message.
 const MAX_MESSAGE: usize = 5 << 10;
 
-/// The rules that an object breaks. `old`: its older state.
+/// Returns the rule violations of an object. `old` is the stored object in an update.
 pub(crate) fn object(props: &Props, value: &Json, old: Option<&Json>) -> Vec<FieldError> {
     static CONTEXT: OnceLock<Context<'static>> = OnceLock::new();
     let mut run = Run {
@@ -46,9 +46,9 @@ struct Run {
     context: &'static Context<'static>,
     path: String,
     errors: Vec<FieldError>,
-    /// What the rules may still cost, by what is known before they run.
+    /// The remaining budget for the upper bounds that are computed before each rule runs.
     left: u64,
-    /// The same by what they do.
+    /// The remaining budget for the costs that are metered at run time.
     metered: u64,
     stopped: bool,
 }
@@ -62,7 +62,7 @@ impl Run {
         if !props.rules.is_empty() {
             self.rules(props, root, value, old);
         }
-        // Rule 3.
+        // Ratcheting (rule 3).
         if old == Some(value) && !self.stopped {
             self.errors.truncate(mark);
         }
@@ -118,13 +118,17 @@ impl Run {
             match outcome {
                 Ok(Value::Bool(true)) => {}
                 Ok(Value::Bool(false)) => self.broken(rule, value, &context),
-                Ok(_) => self.failed(rule, props, "internal error: the rule gave no bool"),
+                Ok(_) => self.failed(
+                    rule,
+                    props,
+                    "internal error: the rule did not return a bool",
+                ),
                 Err(error) => self.failed(rule, props, &explain(&error)),
             }
         }
     }
 
-    /// `None`: it costs more than is left.
+    /// Evaluates an expression. Returns `None` if it exceeds the remaining budget.
     fn evaluate(
         &mut self,
         expr: &IdedExpr,
@@ -135,7 +139,7 @@ impl Run {
         meter::run(expr, context, &mut self.metered)
     }
 
-    /// A rule that does not hold.
+    /// Reports a rule that evaluated to false.
     fn broken(&mut self, rule: &Rule, value: &Json, context: &Context<'_>) {
         let made = rule
             .message_expression
@@ -157,7 +161,7 @@ impl Run {
         self.report(kind, &rule.field_path, value, &detail);
     }
 
-    /// A rule that could not be evaluated.
+    /// Reports a rule that could not be evaluated.
     fn failed(&mut self, rule: &Rule, props: &Props, error: &str) {
         let shown = if rule.message.is_empty() {
             &rule.text
@@ -179,7 +183,7 @@ impl Run {
         ));
     }
 
-    /// `below`: a path behind that of the value. Only scalars are shown.
+    /// Reports an error at the current path with `field_path` appended. Only scalar values are printed.
     fn report(&mut self, kind: FieldErrorKind, below: &str, value: &Json, detail: &str) {
         let mut path = self.path.clone();
         path.push_str(if path.is_empty() {
@@ -204,7 +208,7 @@ impl Run {
     }
 }
 
-/// In the words of the reference implementation.
+/// Returns cel-go's message for an evaluation error.
 fn explain(error: &ExecutionError) -> String {
     match error {
         ExecutionError::NoSuchKey(key) => format!("no such key: {key}"),
@@ -332,7 +336,7 @@ mod tests {
                 Some(object(json!({"once": "new"}))),
                 vec![],
             ),
-            // What was wrong before may stay so.
+            // Ratcheting: an unchanged value may stay invalid.
             (
                 object(json!({"n": 7})),
                 Some(object(json!({"n": 7, "fixed": "a"}))),
@@ -345,7 +349,7 @@ mod tests {
             ),
         ];
         for (value, old, want) in table {
-            // The rule of the spec does not compile, and is passed over: definitions with such a rule are refused.
+            // The rule on `spec` does not compile and is skipped. CRD validation rejects such a rule.
             assert_eq!(texts(&schema, &value, old.as_ref()), want, "{value}");
         }
     }

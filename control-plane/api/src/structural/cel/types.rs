@@ -1,13 +1,13 @@
-//! Types of expressions.
+//! CEL types, and their derivation from structural schemas.
 
 use std::fmt;
 
 use crate::structural::{Additional, JsonType, Props};
 
-/// The type of an expression, as far as it is known before it runs.
+/// The static type of an expression.
 #[derive(Clone, Debug)]
 pub(super) enum Type<'p> {
-    /// Known when it runs.
+    /// A type that is known only at run time.
     Dyn,
     Bool,
     Int,
@@ -18,19 +18,19 @@ pub(super) enum Type<'p> {
     Null,
     Timestamp,
     Duration,
-    /// The name of a type.
+    /// The type of a type, such as the value `int`.
     Name,
     List(Box<Type<'p>>),
-    /// With keys that are text.
+    /// A map with string keys.
     Map(Box<Type<'p>>),
-    /// With the fields of a schema.
+    /// An object with the properties of a schema.
     Object(&'p Props, Root),
     Optional(Box<Type<'p>>),
     /// `kubernetes.Quantity` and the like.
     Named(&'static str),
 }
 
-/// Whether an object has the fields of every object.
+/// Whether an object is a resource, and so has `apiVersion`, `kind` and `metadata`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Root {
     Yes,
@@ -38,7 +38,7 @@ pub(super) enum Root {
 }
 
 impl<'p> Type<'p> {
-    /// The type of the values of a schema.
+    /// Returns the CEL type of a schema's values.
     pub fn of(props: &'p Props, root: Root) -> Self {
         if props.int_or_string {
             return Self::Dyn;
@@ -73,7 +73,7 @@ impl<'p> Type<'p> {
         }
     }
 
-    /// The type of a field that an object has. `None`: it has none of this name.
+    /// Returns the type of a field, or `None` if the object has no such field.
     pub fn field(&self, name: &str) -> Option<Self> {
         match self {
             Self::Map(values) => Some((**values).clone()),
@@ -96,7 +96,7 @@ impl<'p> Type<'p> {
         }
     }
 
-    /// Whether both can be the type of one value.
+    /// Returns whether one value can have both types.
     pub fn meets(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Dyn, _)
@@ -139,7 +139,7 @@ impl fmt::Display for Type<'_> {
     }
 }
 
-/// The name that a property has in expressions. `None`: it cannot be named there.
+/// Returns the escaped name of a property in CEL, or `None` if the property is not accessible there.
 pub(super) fn escape(property: &str) -> Option<String> {
     const RESERVED: [&str; 22] = [
         "true",

@@ -1,4 +1,4 @@
-//! JSON as values of the language.
+//! Converts JSON to CEL values.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -20,7 +20,7 @@ use super::{
     types::{Root, Type, escape},
 };
 
-/// Everything that expressions know before they know an object.
+/// Returns the root evaluation context, with all functions and type names.
 pub(super) fn context() -> Context<'static> {
     let mut context = Context::default().with_all();
     context.add_function("dyn", |value: Value| Ok::<_, ExecutionError>(value));
@@ -54,7 +54,7 @@ fn name_of(value: &Value) -> &'static str {
     }
 }
 
-/// The keys of a map, or the indices of a list.
+/// Returns the keys of a map, or the indices of a list.
 fn keys(value: Value) -> Result<Value, ExecutionError> {
     Ok(match value {
         Value::Map(map) => map.map.keys().map(Value::from).collect::<Vec<_>>().into(),
@@ -67,7 +67,7 @@ fn keys(value: Value) -> Result<Value, ExecutionError> {
     })
 }
 
-/// A value that may be absent.
+/// Returns a CEL optional.
 pub(super) fn optional(value: Option<Value>) -> Value {
     Value::Opaque(Arc::new(match value {
         Some(value) => OptionalValue::of(value),
@@ -75,7 +75,7 @@ pub(super) fn optional(value: Option<Value>) -> Value {
     }))
 }
 
-/// A value as its type has it. What does not fit its type stays what it is.
+/// Converts a JSON value to the given CEL type. A value that does not match the type is converted by its JSON type.
 pub(super) fn of(value: &Json, type_: &Type<'_>, context: &Context<'_>) -> Value {
     match (type_, value) {
         (_, Json::Null) => Value::Null,
@@ -129,7 +129,7 @@ pub(super) fn of(value: &Json, type_: &Type<'_>, context: &Context<'_>) -> Value
     }
 }
 
-/// What a field is called, and its type. `None`: expressions do not see it.
+/// Returns the CEL name and type of a field, or `None` if it is not accessible in CEL.
 fn member<'p>(name: &str, type_: &Type<'p>) -> Option<(String, Type<'p>)> {
     match type_ {
         Type::Object(_, root) => {
@@ -145,7 +145,7 @@ fn member<'p>(name: &str, type_: &Type<'p>) -> Option<(String, Type<'p>)> {
     }
 }
 
-/// Lets the language read a time or a duration.
+/// Parses a timestamp or a duration by calling the CEL function of that name.
 fn parsed(function: &str, text: &str, context: &Context<'_>) -> Option<Value> {
     let literal = Expr::Literal(LiteralValue::String(text.to_owned().into()));
     let call = Expr::Call(CallExpr {
