@@ -1,4 +1,4 @@
-//! What the reference keeps of a member's object when it writes a new state over it, server-side apply has to leave as it is
+//! Checks that server-side apply preserves every field that Karmada retains when it updates a member object
 //! (`tests/data/karmada-vectors`, or the directory that `EVENKEEL_KARMADA_VECTORS` names).
 
 use std::{
@@ -33,7 +33,7 @@ fn cases(op: &str) -> Vec<Value> {
         .collect()
 }
 
-/// Whether everything that is expected is there: of a list every element, wherever it stands. Quantities may be respelled.
+/// Returns whether `found` contains everything in `expected`. List order and the spelling of quantities are ignored.
 fn holds(expected: &Value, found: &Value) -> bool {
     match (expected, found) {
         (Value::Object(fields), _) => fields
@@ -57,7 +57,7 @@ fn holds(expected: &Value, found: &Value) -> bool {
     }
 }
 
-/// The member's object after an agent has applied a manifest over it.
+/// Returns the member object after an agent has applied a manifest to it.
 fn applied(desired: &Value, observed: &Value) -> Value {
     let text = |field: &str| desired[field].as_str().unwrap_or_default();
     let ty = schema::named(text("apiVersion"), text("kind")).unwrap_or_else(TypeRef::untyped);
@@ -83,7 +83,7 @@ fn applied(desired: &Value, observed: &Value) -> Value {
     .unwrap_or_else(|error| panic!("{error}: {manifest}"))
 }
 
-/// Where the answer is another one, and why.
+/// Returns the reason if a case is a known deviation from Karmada.
 fn exception(input: &Value) -> Option<&'static str> {
     let (desired, observed) = (&input["desired"], &input["observed"]);
     let both = |pointer: &str| {
@@ -94,9 +94,9 @@ fn exception(input: &Value) -> Option<&'static str> {
         return Some("the agent puts the replicas into the manifest itself");
     }
     if both("/spec/serviceAccountName") {
-        return Some("what a manifest sets is the manifest's; the member refuses to change it");
+        return Some("the manifest owns the field, and the member rejects a change");
     }
-    both("/imagePullSecrets").then_some("a list without keys is the manifest's as a whole")
+    both("/imagePullSecrets").then_some("the manifest owns an atomic list as a whole")
 }
 
 #[test]

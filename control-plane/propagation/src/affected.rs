@@ -1,17 +1,17 @@
-//! Whom a change of one cluster concerns.
+//! Determines which resource templates have to be reconciled after a cluster changes.
 
 use evenkeel_placement::fleet::ClusterView;
 
-/// What became of a cluster, in the eyes of those who have nothing there.
+/// The templates that a change of one cluster affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reach {
-    /// It is new, or offers something that it did not: everybody may want it.
+    /// The cluster is new or may have become eligible, so any template may now be scheduled to it.
     Everybody,
-    /// It is gone, or offers less: only who is there has to see to it.
+    /// The cluster was deleted or became less eligible, which affects only the templates that have a Work in it.
     Holders,
 }
 
-/// Compares a cluster with what it was before; `None`: it was not, or is not, there.
+/// Compares two states of a cluster. `None` means that the cluster does not exist in that state.
 pub fn reach(before: Option<&ClusterView>, after: Option<&ClusterView>) -> Reach {
     let (Some(before), Some(after)) = (before, after) else {
         return if after.is_some() {
@@ -29,7 +29,7 @@ pub fn reach(before: Option<&ClusterView>, after: Option<&ClusterView>) -> Reach
                     == (&other.key, &other.effect, &other.value)
             })
         });
-    // Everything else as it was, whatever else a cluster comes to be looked at for.
+    // Compare all other fields at once, so that a field that is added later is covered too.
     let rest = ClusterView {
         ready: before.ready,
         terminating: before.terminating,
@@ -74,16 +74,11 @@ mod tests {
             ..well.clone()
         };
         for (name, before, after, expected) in [
-            ("it joins", None, Some(&well), Reach::Everybody),
-            ("it goes", Some(&well), None, Reach::Holders),
-            ("it begins to go", Some(&well), Some(&going), Reach::Holders),
-            ("it dies", Some(&well), Some(&silent), Reach::Holders),
-            (
-                "it comes back",
-                Some(&silent),
-                Some(&well),
-                Reach::Everybody,
-            ),
+            ("joined", None, Some(&well), Reach::Everybody),
+            ("deleted", Some(&well), None, Reach::Holders),
+            ("terminating", Some(&well), Some(&going), Reach::Holders),
+            ("unreachable", Some(&well), Some(&silent), Reach::Holders),
+            ("Ready again", Some(&silent), Some(&well), Reach::Everybody),
             (
                 "it is cordoned",
                 Some(&well),
@@ -97,7 +92,7 @@ mod tests {
                 Reach::Everybody,
             ),
             (
-                "it dies and moves",
+                "unreachable, and in another region",
                 Some(&well),
                 Some(&elsewhere),
                 Reach::Everybody,

@@ -1,4 +1,4 @@
-//! The binding of a template: what the policy that claims it asks for.
+//! Builds the ResourceBinding of a resource template from the policy that claims it.
 
 use std::collections::BTreeMap;
 
@@ -21,10 +21,10 @@ use super::{
 /// The policy that claims a template.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Claim {
-    /// Empty for a cluster-wide policy.
+    /// The policy's namespace; empty for a ClusterPropagationPolicy.
     pub namespace: String,
     pub name: String,
-    /// Its permanent id.
+    /// The policy's permanent ID.
     pub id: String,
     pub spec: PropagationSpec,
 }
@@ -42,7 +42,7 @@ impl Inherited {
         self.overwrite |= dependent.conflict_resolution == Some(ConflictResolution::Overwrite);
     }
 
-    /// Applies the settings to a dependency's binding. A policy of its own decides about conflicts.
+    /// Applies the settings to a dependency's binding. A dependency with its own policy keeps that policy's conflict resolution.
     pub fn apply(self, dependency: &mut ResourceBindingSpec) {
         if self.preserve {
             dependency.preserve_resources_on_deletion = Some(true);
@@ -53,7 +53,7 @@ impl Inherited {
     }
 }
 
-/// All stamps that tell which policy a binding follows; those of another policy have to go.
+/// The labels that name a binding's policy. They are removed, with the annotations below, when the policy changes.
 const POLICY_LABELS: &[&str] = &[
     well_known::POLICY_ID_LABEL,
     well_known::CLUSTER_POLICY_ID_LABEL,
@@ -66,7 +66,7 @@ const POLICY_ANNOTATIONS: &[&str] = &[
     lazy::DIGEST_ANNOTATION,
 ];
 
-/// The label of a binding's permanent id: another one for cluster-scoped templates.
+/// Returns the key of the permanent ID label, which differs between ResourceBindings and ClusterResourceBindings.
 pub fn id_label(namespace: &str) -> &'static str {
     if namespace.is_empty() {
         well_known::CLUSTER_BINDING_ID_LABEL
@@ -75,7 +75,7 @@ pub fn id_label(namespace: &str) -> &'static str {
     }
 }
 
-/// The finalizer that keeps a binding until its Works are gone.
+/// Returns the finalizer that keeps a binding until its Works are deleted.
 pub fn finalizer(namespace: &str) -> &'static str {
     if namespace.is_empty() {
         well_known::CLUSTER_BINDING_FINALIZER
@@ -84,7 +84,7 @@ pub fn finalizer(namespace: &str) -> &'static str {
     }
 }
 
-/// The permanent id of a binding; empty when something took its label away.
+/// Returns the permanent ID of a binding, or an empty string if the label was removed.
 pub fn permanent_id(binding: &ResourceBinding) -> &str {
     label(binding, id_label(binding.namespace()))
 }
@@ -98,7 +98,7 @@ fn label<'a>(binding: &'a ResourceBinding, key: &str) -> &'a str {
         .map_or("", String::as_str)
 }
 
-/// The policy that a binding follows: its namespace (empty: cluster-wide) and its name.
+/// Returns the namespace and name of the policy that claims a binding. The namespace is empty for a cluster-wide policy.
 pub fn holder(binding: &ResourceBinding) -> Option<(&str, &str)> {
     let notes = binding.metadata.annotations.as_ref()?;
     let note = |key: &str| notes.get(key).map(String::as_str);
@@ -111,7 +111,7 @@ pub fn holder(binding: &ResourceBinding) -> Option<(&str, &str)> {
     }
 }
 
-/// A policy as people know it: `namespace/name`, or the name of a cluster-wide one.
+/// Formats a policy's name as `namespace/name`, or as `name` for a cluster-wide policy.
 pub fn full_name((namespace, name): (&str, &str)) -> String {
     match namespace {
         "" => name.to_owned(),
@@ -119,7 +119,7 @@ pub fn full_name((namespace, name): (&str, &str)) -> String {
     }
 }
 
-/// Whether a binding is of this template, and not of one of the same kind and name in another group.
+/// Returns whether a binding refers to a template's group, kind, namespace and name.
 pub fn belongs(binding: &ResourceBinding, template: &Facts) -> bool {
     let reference = &binding.spec.resource;
     reference.kind == template.kind
@@ -128,7 +128,7 @@ pub fn belongs(binding: &ResourceBinding, template: &Facts) -> bool {
         && group_of(&reference.api_version) == group_of(&template.api_version)
 }
 
-/// Whether a binding was made for this very object, and not for one of the same name that was deleted since.
+/// Returns whether a binding refers to this object, and not to a deleted object of the same name.
 pub fn is_made_for(binding: &ResourceBinding, template: &Facts) -> bool {
     let uid = &binding.spec.resource.uid;
     belongs(binding, template) && (uid.is_empty() || *uid == template.uid)
@@ -141,10 +141,10 @@ pub fn has_former_owner(binding: &ResourceBinding, template: &Facts) -> bool {
     owners.any(|owner| owner.kind == template.kind && owner.uid != template.uid)
 }
 
-/// The binding as it is to be, but for its clusters: those of `standing`, if there is one.
+/// Returns the desired binding. Its clusters are still those of `current`, if that exists.
 ///
-/// What others put on it (labels, annotations, fields that this stage does not own) stays. The permanent id is the uid
-/// of the template that it was made for; it stays when template and binding are restored from elsewhere.
+/// Labels, annotations and fields that other writers own are kept. The permanent ID is the UID of the template for which the
+/// binding was created, and survives a restore of both objects from a backup.
 pub fn wanted(
     template: &Facts,
     claim: &Claim,
@@ -156,7 +156,7 @@ pub fn wanted(
     binding
 }
 
-/// The binding of a template that no policy claims, and that others need where they are.
+/// Returns the attached binding of a dependency that no policy claims. It follows the workloads that depend on it.
 pub fn attached(template: &Facts, standing: Option<&ResourceBinding>) -> ResourceBinding {
     let mut binding = standing.cloned().unwrap_or_default();
     metadata(&mut binding.metadata, template, None);
@@ -167,8 +167,8 @@ pub fn attached(template: &Facts, standing: Option<&ResourceBinding>) -> Resourc
     binding
 }
 
-/// The binding of a template that was placed, and whose policy decides nothing now: as it was. `claimed`: it is still that
-/// policy's, and no other one may take the template.
+/// Returns the binding with its placement unchanged, for a template that is not scheduled again. If `claimed` is true, the
+/// binding keeps its policy's labels and annotations, so that no other policy can claim the template.
 pub fn kept(template: &Facts, standing: &ResourceBinding, claimed: bool) -> ResourceBinding {
     let mut binding = standing.clone();
     if !claimed {
@@ -179,13 +179,13 @@ pub fn kept(template: &Facts, standing: &ResourceBinding, claimed: bool) -> Reso
     binding
 }
 
-/// Whether a policy has placed it somewhere.
+/// Returns whether a binding has target clusters or eviction tasks.
 pub fn is_placed(binding: &ResourceBinding) -> bool {
     let spec = &binding.spec;
     !spec.clusters.is_empty() || !spec.graceful_eviction_tasks.is_empty()
 }
 
-/// Takes the marks of its policy off, so that another one may claim the template.
+/// Removes the labels and annotations of a binding's policy, so that another policy can claim the template.
 fn unclaim(metadata: &mut ObjectMeta) {
     if let Some(labels) = &mut metadata.labels {
         labels.retain(|key, _| !POLICY_LABELS.contains(&key.as_str()));
@@ -194,7 +194,7 @@ fn unclaim(metadata: &mut ObjectMeta) {
         notes.retain(|key, _| !POLICY_ANNOTATIONS.contains(&key.as_str()));
         notes
     });
-    // Nothing is written as nothing, and is read back so.
+    // The store drops an empty map, and the binding must equal what is read back.
     metadata.annotations = notes.filter(|notes| !notes.is_empty());
 }
 
@@ -228,7 +228,7 @@ fn metadata(metadata: &mut ObjectMeta, template: &Facts, claim: Option<&Claim>) 
     }
 }
 
-/// What every binding of a template has, whoever claims it.
+/// Sets the metadata that does not depend on the policy: namespace, permanent ID, finalizer and owner reference.
 fn own(metadata: &mut ObjectMeta, template: &Facts) {
     metadata.namespace = (!template.namespace.is_empty()).then(|| template.namespace.clone());
     metadata
@@ -251,7 +251,7 @@ fn own(metadata: &mut ObjectMeta, template: &Facts) {
     }]);
 }
 
-/// The resourceVersion of a template changes with its status, which comes from here: it would never come to rest.
+/// Omits the resourceVersion. Status aggregation changes it, so recording it would cause an endless loop of writes.
 fn reference(template: &Facts) -> ObjectReference {
     ObjectReference {
         api_version: template.api_version.clone(),
@@ -263,7 +263,7 @@ fn reference(template: &Facts) -> ObjectReference {
     }
 }
 
-/// The groups that a template belongs to by its labels: `key=value` each. A template without the label is in none.
+/// Returns a template's workload affinity groups, each as `key=value` of a label. A template without the label has no group.
 pub fn groups(template: &Facts, placement: &Placement) -> Option<WorkloadAffinityGroups> {
     let wanted = placement.workload_affinity.as_ref()?;
     let group = |term: &Option<WorkloadAffinityTerm>| {
@@ -298,7 +298,7 @@ fn spec(spec: &mut ResourceBindingSpec, template: &Facts, policy: &PropagationSp
             .unwrap_or(ConflictResolution::Abort),
     );
     spec.preserve_resources_on_deletion = policy.preserve_resources_on_deletion;
-    // Suspension of scheduling is set on the binding itself; that of dispatching comes from the policy.
+    // Users suspend scheduling on the binding itself, whereas the policy suspends dispatching.
     let scheduling = spec
         .suspension
         .as_ref()
@@ -317,11 +317,11 @@ fn spec(spec: &mut ResourceBindingSpec, template: &Facts, policy: &PropagationSp
     spec.suspension = (suspension != BindingSuspension::default()).then_some(suspension);
 }
 
-/// On a binding: the affinity term that its clusters were chosen by. It is written with them: the status that shows it
-/// comes later, and a decision in between would take the clusters back to the term before.
+/// On a binding: the affinity term that selected its clusters. It is written together with the clusters, because the status
+/// follows in a later write, and a reconcile in between would fall back to the previous term.
 const AFFINITY_ANNOTATION: &str = "placement.evenkeel.io/affinity";
 
-/// The affinity term that a binding's clusters were chosen by; empty when there is none.
+/// Returns the name of the affinity term that selected a binding's clusters, or an empty string.
 pub fn affinity_in_use(binding: &ResourceBinding) -> &str {
     let notes = binding.metadata.annotations.as_ref();
     let noted = notes.and_then(|notes| notes.get(AFFINITY_ANNOTATION));
@@ -331,7 +331,7 @@ pub fn affinity_in_use(binding: &ResourceBinding) -> &str {
         .map_or("", String::as_str)
 }
 
-/// Notes the affinity term by which its clusters were chosen; empty: none.
+/// Records the affinity term that selected a binding's clusters. An empty name removes the record.
 pub fn chosen_by(binding: &mut ResourceBinding, affinity: &str) {
     let affinity = (!affinity.is_empty()).then(|| affinity.to_owned());
     annotate(binding, AFFINITY_ANNOTATION, affinity);
@@ -362,7 +362,7 @@ pub fn annotate(binding: &mut ResourceBinding, key: &str, value: Option<String>)
     binding.metadata.annotations = (!annotations.is_empty()).then_some(annotations);
 }
 
-/// Whether somebody asks for a decision from scratch that has not been made yet.
+/// Returns whether `rescheduleTriggeredAt` requests a rescheduling that has not happened yet.
 pub fn is_fresh_asked(binding: &ResourceBinding) -> bool {
     let asked = binding.spec.reschedule_triggered_at.as_ref();
     asked.is_some_and(|asked| {
@@ -372,7 +372,7 @@ pub fn is_fresh_asked(binding: &ResourceBinding) -> bool {
     })
 }
 
-/// Notes that a decision was made, from scratch if that was asked for.
+/// Records that the rescheduling requested by `rescheduleTriggeredAt`, if any, has happened.
 pub fn decided(binding: &mut ResourceBinding) {
     if let Some(asked) = &binding.spec.reschedule_triggered_at {
         let asked = asked.0.to_string();
@@ -381,7 +381,7 @@ pub fn decided(binding: &mut ResourceBinding) {
     }
 }
 
-/// Whether delivery to a cluster is held.
+/// Returns whether dispatching to a cluster is suspended.
 pub fn is_suspended(spec: &ResourceBindingSpec, cluster: &str) -> bool {
     spec.suspension.as_ref().is_some_and(|suspension| {
         suspension.dispatching == Some(true)
@@ -392,7 +392,7 @@ pub fn is_suspended(spec: &ResourceBindingSpec, cluster: &str) -> bool {
     })
 }
 
-/// The annotations by which a Work and its manifest name their binding.
+/// Returns the annotations with which a Work and its manifest refer to their binding.
 pub fn references(namespace: &str, name: &str) -> BTreeMap<String, String> {
     if namespace.is_empty() {
         [(well_known::CLUSTER_BINDING_NAME_ANNOTATION, name)]

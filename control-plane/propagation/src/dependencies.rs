@@ -1,4 +1,4 @@
-//! What a template mentions, and cannot do without: ConfigMaps, Secrets, ServiceAccounts and claims of volumes.
+//! Finds the dependencies of a resource template, such as ConfigMaps, Secrets, ServiceAccounts and PersistentVolumeClaims.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use serde::Serialize;
 use serde_json::Value;
 
-/// One thing that is mentioned, by name or by labels.
+/// A reference to a dependency, by name or by label selector.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Dependency {
@@ -20,7 +20,7 @@ pub struct Dependency {
     pub label_selector: Option<LabelSelector>,
 }
 
-/// Where in a volume the name of a Secret is.
+/// The JSON pointers at which a pod volume can name a Secret.
 const SECRETS_OF_VOLUMES: [&str; 10] = [
     "/secret/secretName",
     "/azureFile/secretName",
@@ -34,7 +34,7 @@ const SECRETS_OF_VOLUMES: [&str; 10] = [
     "/csi/nodePublishSecretRef/name",
 ];
 
-/// What a template depends on, sorted by kind and name; `None` for kinds without a rule.
+/// Returns the dependencies of a template, sorted by kind and name, or `None` if its kind has no rule.
 pub fn dependencies(object: &Value) -> Option<Vec<Dependency>> {
     let text = |pointer: &str| object.pointer(pointer).and_then(Value::as_str);
     let namespace = text("/metadata/namespace").unwrap_or_default();
@@ -78,7 +78,7 @@ pub fn dependencies(object: &Value) -> Option<Vec<Dependency>> {
     if let Some(spec) = object.pointer(pod) {
         of_pod(spec, &mut mentioned);
     }
-    // A claim of that name is made in the member from the template of the StatefulSet.
+    // The member creates a claim of this name from the StatefulSet's `volumeClaimTemplates`.
     for claim in items(object, "/spec/volumeClaimTemplates") {
         let name = claim["metadata"]["name"].as_str().unwrap_or_default();
         mentioned.remove(&("PersistentVolumeClaim", name));

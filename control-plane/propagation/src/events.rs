@@ -1,19 +1,19 @@
-//! What people are told of a decision: one event when it changes, and not one with every look.
+//! Decides which Events to record. An Event is recorded when a result changes, not on every reconcile.
 
 use evenkeel_placement::decision::Decision;
 use evenkeel_shared::{binding::ResourceBindingStatus, condition, well_known};
 
 use super::status::Problems;
 
-/// Of a decision that was made. The words are the reference's.
+/// The Event reason for successful scheduling, as in Karmada.
 pub const SUCCEEDED: &str = "ScheduleBindingSucceed";
-/// Of one that could not be made.
+/// The Event reason for failed scheduling, as in Karmada.
 pub const FAILED: &str = "ScheduleBindingFailed";
 
-/// The longest message of an event, in characters.
+/// The maximum length of an Event's message.
 const LONGEST: usize = 1024;
 
-/// One thing to tell.
+/// An Event about a scheduling decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct News {
     pub scheduled: bool,
@@ -21,14 +21,14 @@ pub struct News {
 }
 
 impl News {
-    /// In CamelCase.
+    /// Returns the Event's reason.
     pub fn reason(&self) -> &'static str {
         if self.scheduled { SUCCEEDED } else { FAILED }
     }
 }
 
-/// What is new in a decision against what the binding said before: another placement, or another reason why there is
-/// none. The numbers of a failure change with every cluster that comes or goes, and are in the condition.
+/// Returns an Event if the decision has a new placement or a new failure reason. A failure with only a new message gets none:
+/// its counts change whenever a cluster joins or leaves, and the `Scheduled` condition shows them.
 pub fn of(before: Option<&ResourceBindingStatus>, decision: &Decision) -> Option<News> {
     let said = before.and_then(|status| condition::find(&status.conditions, well_known::SCHEDULED));
     let is_known = said.is_some_and(|said| {
@@ -52,10 +52,10 @@ pub fn of(before: Option<&ResourceBindingStatus>, decision: &Decision) -> Option
 /// An event on a template, and on its binding if it has one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
-    /// In CamelCase.
+    /// The Event's reason, in CamelCase.
     pub reason: &'static str,
     pub message: String,
-    /// `Warning`, or else `Normal`.
+    /// Whether the Event's type is `Warning` rather than `Normal`.
     pub warning: bool,
 }
 

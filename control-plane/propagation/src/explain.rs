@@ -1,4 +1,4 @@
-//! Why a workload is where it is, made of the decision's own account of itself.
+//! Builds a PlacementExplanation from the scheduler's record of a decision.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,10 +23,10 @@ use super::{
     work::targets,
 };
 
-/// So many clusters of one group are named; all of them are counted.
+/// The maximum number of clusters that a group names. Its count includes all of them.
 const NAMED: usize = 1000;
 
-/// What is explained.
+/// Returns the spec of a binding's explanation.
 pub fn spec(binding: &ResourceBinding) -> ExplanationSpec {
     ExplanationSpec {
         resource: binding.spec.resource.clone(),
@@ -35,7 +35,7 @@ pub fn spec(binding: &ResourceBinding) -> ExplanationSpec {
     }
 }
 
-/// The explanation of a decision. `standing` is the binding as it is, `wanted` as the decision has it.
+/// Returns the explanation of a decision. `current` is the stored binding, and `desired` is the binding after the decision.
 pub fn status(
     standing: &ResourceBinding,
     wanted: &ResourceBinding,
@@ -87,7 +87,7 @@ fn refused(term: &Term) -> TermExplanation {
     }
 }
 
-/// Why, without the number of clusters that it is said behind.
+/// Returns the outcome's message without the leading `cluster(s)`, which only makes sense after a count.
 fn why(answer: &Answer) -> String {
     let text = answer.text();
     text.strip_prefix("cluster(s) ")
@@ -111,7 +111,7 @@ fn groups<'a>(verdicts: impl Iterator<Item = &'a Verdict>) -> Vec<ClusterGroup> 
     groups.into_values().collect()
 }
 
-/// The clusters that get it, have it, or are left.
+/// Explains each cluster that is chosen, still has the workload, or is being evicted from.
 fn clusters(
     standing: &ResourceBinding,
     wanted: &ResourceBinding,
@@ -145,12 +145,15 @@ fn clusters(
     let reason = |name: &str| {
         let mut tasks = wanted.spec.graceful_eviction_tasks.iter();
         if let Some(task) = tasks.find(|task| task.from_cluster == name) {
-            return format!("it is left: {}", task.message);
+            return format!("being evicted: {}", task.message);
         }
         if chosen.contains_key(name) {
             return match verdicts.get(name) {
                 Some(verdict) if !matches!(verdict.answer, Answer::Chosen(_)) => {
-                    format!("the last placement stays; now it {}", why(&verdict.answer))
+                    format!(
+                        "kept from the last placement, but it {}",
+                        why(&verdict.answer)
+                    )
                 }
                 _ => "chosen".to_owned(),
             };
@@ -159,7 +162,7 @@ fn clusters(
             let mut clusters = one.clusters.iter();
             clusters.any(|target| target.name == name)
         }) {
-            return format!("{} needs it there", needing.name);
+            return format!("required by binding {}", needing.name);
         }
         match verdicts.get(name) {
             Some(verdict) => format!("no longer chosen: it {}", why(&verdict.answer)),
@@ -183,7 +186,7 @@ fn clusters(
 pub fn add_problems(status: &mut ExplanationStatus, problems: &status::Problems) {
     for (name, cause) in &problems.degraded {
         if let Some(cluster) = status.clusters.iter_mut().find(|one| one.name == *name) {
-            cluster.reason = format!("{}; pods do not run: {}", cluster.reason, cause.message);
+            cluster.reason = format!("{}; pods not running: {}", cluster.reason, cause.message);
         }
     }
     if let Some(message) = problems.degraded_message() {

@@ -1,4 +1,4 @@
-//! Jobs run once.
+//! Assigns the completions of a Job to clusters so that each part runs only once.
 //!
 //! 1. A finished Job gets no new Work anywhere.
 //! 2. The binding records the clusters in which a Job has finished, so that the result outlives the Work and the cluster.
@@ -164,7 +164,7 @@ pub fn keep_manifest(work: &mut Work, standing: &Work) {
     }
 }
 
-/// Gives all of an Indexed Job to one cluster where a decision divides it: the one that has it, or else the largest share.
+/// Assigns all of an Indexed Job to one cluster if a decision divides it: a current target, or else the largest share.
 pub fn keep_whole(decision: &mut Decision, binding: &ResourceBindingSpec) {
     if decision.clusters.len() < 2 || !is_divided(binding, &decision.clusters) {
         return;
@@ -248,7 +248,7 @@ pub fn assign(
     let Some(total) = total
         .filter(|_| (was_divided || is_divided(spec, &spec.clusters)) && !is_finished(template))
     else {
-        // Each copy is a whole run, so a cluster that replaces one with a finished run has nothing to do.
+        // Each cluster runs the whole Job, so the replacement of a cluster that has finished it has nothing to do.
         let replaced = outcomes
             .keys()
             .filter(|name| !wanted.contains(name.as_str()));

@@ -1,7 +1,7 @@
 //! A policy with `activationPreference: Lazy` takes effect on a template only when the template is created or edited.
 //!
 //! As in Karmada this holds for a new policy, for an edit of a policy, and for a policy that preempts another one. A binding
-//! remembers the digest of its template, because many kinds have no generation, and labels never count towards one.
+//! stores a digest of its template, because many kinds have no generation, and label changes never increase it.
 
 use evenkeel_shared::{
     binding::ResourceBinding,
@@ -15,12 +15,12 @@ use super::{
     template::Facts,
 };
 
-/// On a binding: the generation of the template when a `Lazy` policy last saw it. It decides where the digest is missing.
+/// On a binding: the generation of the template when a `Lazy` policy last saw it. It is used if the digest is missing.
 pub const GENERATION_ANNOTATION: &str = "policy.evenkeel.io/activated-generation";
 /// On a binding: the [`digest`] of the template when a `Lazy` policy last saw it.
 pub const DIGEST_ANNOTATION: &str = "policy.evenkeel.io/activated-digest";
 
-/// Returns a digest of what users write in a template. It is stored, so a change of this function activates all policies.
+/// Returns a digest of a template's user-written fields. It is stored, so changing this function activates all policies.
 pub fn digest(template: &Value) -> String {
     let mut hasher = Sha256::new();
     for (field, value) in template.as_object().into_iter().flatten() {
@@ -42,7 +42,7 @@ pub fn is_lazy(claim: &Claim) -> bool {
     claim.spec.activation_preference == Some(ActivationPreference::Lazy)
 }
 
-/// Replaces what a `Lazy` policy asks for by what the binding has, unless the template has changed.
+/// Replaces the settings of a `Lazy` policy with those of the current binding, unless the template has changed.
 pub fn defer(
     claim: &mut Claim,
     object: Option<&Value>,

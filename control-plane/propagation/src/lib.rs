@@ -1,27 +1,20 @@
-//! From templates and policies to Works, and from Works' status back to templates.
+//! The propagation planner: turns resource templates and policies into bindings and Works, and aggregates their status.
 //!
-//! Each stage is a room of its own, and a pure function:
+//! The crate does no I/O. [`plan`] runs all stages for one template and returns the next writes, which the control plane's
+//! propagation controller applies. The stages are:
 //!
-//! - policy: which policy claims a template (`evenkeel_placement::claim`)
-//! - [`binding`]: the binding that follows from template and policy
-//! - decision: which clusters it goes to (`evenkeel_placement::decision`); [`plan::scheduler`]: what that is asked
-//! - [`replicas`]: how many replicas, what one needs, and copies with another number
-//! - [`dependencies`]: what a template mentions and cannot do without; [`evenkeel_control_plane::controllers::propagation::dependency_index`]: who needs whom
-//! - [`work`]: what each cluster's agent is to apply; [`prune`]: what of a template does not travel
-//! - [`jobs`]: which cluster runs which part of a Job, once; [`lazy`]: when a `Lazy` policy takes effect
-//! - [`skipped`]: the namespaces that are never propagated
-//! - [`overrides`]: how copies differ from cluster to cluster
-//! - [`status`]: what a binding shows of its copies; [`aggregate`]: the template's own status from them
-//! - [`events`]: what people are told of a decision; [`explain`]: why a workload is where it is
+//! - [`template`], [`replicas`], [`dependencies`]: interpret a resource template
+//! - [`policies`], [`lazy`]: find the policy that claims it, and when a `Lazy` policy takes effect
+//! - [`binding`]: builds the ResourceBinding
+//! - [`plan::scheduler`]: chooses the clusters, by calling `evenkeel_placement`
+//! - [`failover`], [`plan::rebalance`]: evict and rebalance replicas
+//! - [`jobs`]: assigns the completions of a Job to clusters
+//! - [`work`], [`prune`], [`overrides`]: render the Work for each cluster
+//! - [`status`], [`aggregate`]: compute the status of the binding and of the template
+//! - [`events`], [`explain`]: produce Events and PlacementExplanations
 //!
-//! [`evenkeel_control_plane::controllers::propagation`] carries it out, with [`policies`] and an [`evenkeel_control_plane::controllers::propagation::index`] of who belongs to whom in memory ([`evenkeel_control_plane::controllers::propagation::policy_cache`]); [`affected`]:
-//! whom a change of the fleet concerns.
-//!
-//! [`evenkeel_control_plane::controllers::propagation::metrics`]: the stages in numbers.
-//!
-//! [`namespaces`]: a cluster that gets something of a namespace gets the namespace.
-//!
-//! [`plan`] runs through all of them for one template and says what has to be written next.
+//! [`namespaces`] propagates a Namespace to the clusters that get its objects, and [`skipped`] lists the namespaces that are
+//! never propagated. [`affected`] determines which templates to reconcile after a cluster changes.
 
 pub mod affected;
 pub mod aggregate;

@@ -1,8 +1,8 @@
-//! Namespaces follow what is placed in them: a cluster that gets a copy of something gets its namespace first.
+//! Propagates a Namespace to every cluster that gets one of its objects.
 //!
-//! A namespace stays in a member when nothing of ours is in it any more, and when it is deleted here: what else lies in
-//! it there is not ours to remove. A cluster-wide policy that selects it brings it to more clusters, and cluster-wide override
-//! policies say how it differs.
+//! The member keeps the namespace when the last propagated object leaves and when the control plane's Namespace is deleted,
+//! because it may hold objects that the fleet does not manage. A ClusterPropagationPolicy that selects the Namespace adds more
+//! clusters, and ClusterOverridePolicies apply to it.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -24,10 +24,10 @@ use super::{
 };
 use crate::plan::{Action, Step};
 
-/// Says of a Work that it carries this namespace.
+/// On a Work: the name of the Namespace that it delivers.
 pub const NAMESPACE_ANNOTATION: &str = "propagation.evenkeel.io/namespace";
 
-/// Whether a namespace follows its content: not the system's own, and not `default`, which every cluster has.
+/// Returns whether a Namespace is propagated. Skipped namespaces are not, nor is `default`, which every cluster has.
 pub fn is_propagated(name: &str, skipped: &SkippedNamespaces) -> bool {
     !name.is_empty() && name != "default" && !skipped.contains(name)
 }
@@ -37,8 +37,8 @@ pub fn follows(name: &str) -> bool {
     is_propagated(name, &SkippedNamespaces::default())
 }
 
-/// Whether the policy that claims a namespace brings it to a cluster. It takes no room and never has to move, so that it goes
-/// wherever one of the policy's affinities would let a workload go.
+/// Returns whether a policy that claims a Namespace places it in a cluster. A Namespace uses no capacity and never moves, so
+/// it goes to every cluster that matches any of the policy's affinities.
 pub fn is_placed_in(placement: &Placement, cluster: &ClusterView) -> bool {
     let terms = placement.cluster_affinities.iter().flat_map(|term| {
         let overflow = term.overflow_affinities.iter().map(|term| &term.affinity);
@@ -48,7 +48,7 @@ pub fn is_placed_in(placement: &Placement, cluster: &ClusterView) -> bool {
     all.peek().is_none() || all.any(|one| affinity::matches(one, cluster))
 }
 
-/// Whether a Work carries this namespace.
+/// Returns whether a Work delivers this Namespace.
 pub fn carries(work: &Work, namespace: &str) -> bool {
     work.metadata
         .annotations
@@ -57,24 +57,24 @@ pub fn carries(work: &Work, namespace: &str) -> bool {
         .is_some_and(|name| name == namespace)
 }
 
-/// An override policy that cannot be applied to a namespace.
+/// The failure of an override policy on a Namespace in one cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Misfit {
     pub cluster: String,
     pub error: OverrideError,
-    /// The namespace goes there without it.
+    /// Whether the Namespace is delivered without this policy.
     pub left_out: bool,
 }
 
-/// What is to be done about one namespace.
+/// The writes and the override failures for one Namespace.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Wanted {
     pub steps: Vec<Step>,
     pub misfits: Vec<Misfit>,
 }
 
-/// What has to be written for one namespace. `wanted`: the clusters that get something of it; `works`: the Works that
-/// carry it, by cluster; `overrides`: the cluster-wide policies that select it, in their order.
+/// Plans the Works of one Namespace. `targets` are the clusters that need it, `works` are its current Works by cluster, and
+/// `overrides` are the ClusterOverridePolicies that select it, in the order in which they apply.
 pub fn decide(
     namespace: Option<&Value>,
     wanted: &BTreeMap<String, Arc<ClusterView>>,
@@ -91,7 +91,7 @@ pub fn decide(
             };
             steps.push(Step {
                 action,
-                reason: "nothing in the namespace goes there",
+                reason: "the cluster does not need the namespace",
             });
         }
     }
@@ -104,7 +104,7 @@ pub fn decide(
             continue;
         }
         let Some((copy, applied)) = overridden(object, view, overrides, &mut misfits) else {
-            // As with everything else: what is there stays.
+            // As for other kinds, a failed override leaves the existing Work unchanged.
             continue;
         };
         let work = wanted_work(object, copy, &applied, cluster, standing);
@@ -118,16 +118,16 @@ pub fn decide(
         };
         steps.push(Step {
             action,
-            reason: "something in the namespace goes there",
+            reason: "the cluster needs the namespace",
         });
     }
     Wanted { steps, misfits }
 }
 
-/// A namespace as it is to be in a cluster, and what was applied to it.
+/// Returns the Namespace as overridden for a cluster, and the overrides that were applied.
 ///
-/// A policy that selects everything was written for what it fits, and is left out where it does not: without the namespace
-/// nothing could go there that is in it. One that names namespaces is kept to: `None`, if it cannot be applied.
+/// A failing policy without selectors is skipped: it was probably written for other kinds, and a missing Namespace would block
+/// every object in it. If a policy that selects the Namespace explicitly fails, the result is `None`.
 fn overridden(
     object: &Value,
     view: &ClusterView,
@@ -230,7 +230,7 @@ mod tests {
         names.map(|name| ((*name).to_owned(), view(name))).collect()
     }
 
-    /// Regression: a cluster-wide override policy that selected namespaces was accepted, and changed none.
+    /// A ClusterOverridePolicy that selects Namespaces must change them.
     #[test]
     fn a_namespace_differs_as_cluster_wide_override_policies_say() {
         let policy = |operator: &str, selectors: &Value| {
@@ -262,8 +262,8 @@ mod tests {
         let table = [
             ("replace", &everything, vec![blue("a"), red.clone()], None),
             ("replace", &namespaces, vec![blue("a"), red], None),
-            // One that cannot be applied leaves other clusters alone, and is told of. One that was not written for
-            // namespaces keeps none away: nothing could go there that is in it.
+            // A failing policy is reported and does not affect other clusters. One without selectors must not block the
+            // Namespace, because that would block every object in it.
             ("mend", &namespaces, vec![blue("a")], Some(false)),
             ("mend", &everything, vec![blue("a"), blue("b")], Some(true)),
         ];

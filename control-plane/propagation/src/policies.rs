@@ -12,16 +12,16 @@ use serde_json::Value;
 
 use super::{binding, binding::Claim, lazy, template::Facts};
 
-/// One policy of either kind.
+/// A PropagationPolicy or a ClusterPropagationPolicy.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Policy {
-    /// Empty for a cluster-wide one.
+    /// The policy's namespace; empty for a ClusterPropagationPolicy.
     pub namespace: String,
     pub name: String,
-    /// Its permanent id: the label that admission gave it, or else its uid.
+    /// The permanent ID from the label that admission sets, or else the UID.
     pub id: String,
     pub terminating: bool,
-    /// Nobody knows what it asks for. It claims nothing new, and keeps what it has.
+    /// Whether the policy could not be decoded. It then claims no new templates, and keeps those that it has.
     pub unread: bool,
     pub spec: PropagationSpec,
     /// The resourceVersion of a `Lazy` policy.
@@ -70,7 +70,7 @@ impl Policy {
         }
     }
 
-    /// Whether it may claim a namespace.
+    /// Returns whether the policy may claim Namespace objects.
     pub fn is_for_namespaces(&self) -> bool {
         let mut selectors = self.spec.resource_selectors.iter();
         self.namespace.is_empty() && selectors.any(|selector| selector.kind == "Namespace")
@@ -99,20 +99,20 @@ impl Policy {
     }
 }
 
-/// Who has a say in where a template goes.
+/// The claim on a template.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum Claimed {
-    /// A policy, as it takes effect.
+    /// A policy claims the template, with these effective settings.
     By(Box<Claim>),
-    /// The policy of this name, which cannot be read.
+    /// The policy of this name claims the template, but cannot be decoded.
     Unread(String),
-    /// Nobody.
+    /// No policy claims the template.
     #[default]
     Free,
 }
 
 impl Claimed {
-    /// The policy that says where.
+    /// Returns the claiming policy, if it could be decoded.
     pub fn policy(&self) -> Option<&Claim> {
         match self {
             Self::By(claim) => Some(claim),
@@ -133,8 +133,8 @@ pub fn best_match(policies: &[Arc<Policy>], template: &Facts) -> Option<Claim> {
         .map(|policy| policy.claim())
 }
 
-/// The policy that claims a template, as it takes effect: one that waits for the template's next change asks for what
-/// the binding has.
+/// Returns the policy that claims a template, with its effective settings. A `Lazy` policy that waits for the template's next
+/// change has the settings of the current binding.
 ///
 /// # Errors
 /// The `Lazy` policy of the returned name waits for an edit of the template before it first places it.

@@ -1,4 +1,4 @@
-//! What of a template does not travel: what its own server keeps, and what a member fills in by itself.
+//! Prunes a template before it goes into a Work: removes server-owned fields, and fields that each member fills in itself.
 
 use evenkeel_shared::{job::GENERATED_LABELS, well_known};
 use serde_json::{Map, Value};
@@ -16,13 +16,13 @@ const METADATA: &[&str] = &[
     "finalizers",
 ];
 
-/// Annotations that describe one server's copy of an object. kubectl's can also fill the size limit of all annotations.
+/// Annotations that are specific to one server. kubectl's can also exhaust the size limit for all annotations.
 const ANNOTATIONS: &[&str] = &[
     "kubectl.kubernetes.io/last-applied-configuration",
     well_known::RELEASED_FROM_ANNOTATION,
 ];
 
-/// Takes out of a template what must not be in a Work. Goes by the kind alone, as the reference does.
+/// Removes the fields that must not be in a Work. As in Karmada, the rules depend on the kind alone, not on its group.
 pub fn prune(object: &mut Value) {
     if let Some(fields) = object.as_object_mut() {
         fields.remove("status");
@@ -44,16 +44,16 @@ pub fn prune(object: &mut Value) {
                 "deployment.kubernetes.io/revision-history",
             ],
         ),
-        // Each server counts for itself.
+        // Each cluster counts template generations itself.
         "DaemonSet" => remove(
             object,
             "/metadata/annotations",
             &["deprecated.daemonset.template.generation"],
         ),
-        // Finalizers of its own server.
+        // The spec holds only this server's finalizers.
         "Namespace" => remove(object, "", &["spec"]),
         "Job" => job(object),
-        // Each server computes them of its own classes, and refuses other values.
+        // Each cluster computes these from its own PriorityClasses, and rejects other values.
         "Pod" => remove(object, "/spec", &["priority", "preemptionPolicy"]),
         "Service" => service(object),
         "ServiceAccount" => service_account(object),
@@ -84,7 +84,7 @@ fn job(object: &mut Value) {
     }
 }
 
-/// Addresses are the member's, unless it is asked for none.
+/// Removes the cluster IPs, which each member allocates, unless the Service is headless.
 fn service(object: &mut Value) {
     let address = object.pointer("/spec/clusterIP").and_then(Value::as_str);
     if address.is_some_and(|address| address != "None") {
@@ -92,7 +92,7 @@ fn service(object: &mut Value) {
     }
 }
 
-/// Generated token Secrets belong to this server.
+/// Removes the references to generated token Secrets, which belong to this server.
 fn service_account(object: &mut Value) {
     let name = object
         .pointer("/metadata/name")
@@ -109,7 +109,7 @@ fn service_account(object: &mut Value) {
     });
 }
 
-/// The token in it is this server's; a member fills in its own.
+/// Removes a service account token. Each member fills in its own.
 fn secret(object: &mut Value) {
     if object["type"] == "kubernetes.io/service-account-token" {
         remove(object, "", &["data"]);

@@ -1,4 +1,4 @@
-//! How many replicas a template asks for, what one of them needs, and a copy with another number of them.
+//! Reads and sets the replica count of a workload, and reads the requirements of one replica.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,8 @@ use evenkeel_shared::{
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-/// How many replicas a workload asks for; `None` for a kind that has none. A Job's are as many as run at a time, and
-/// never more than are to complete.
+/// Returns the desired replicas of a workload, or `None` for a kind without replicas. For a Job this is `parallelism`, capped
+/// at `completions`.
 pub fn replicas(object: &Value) -> Option<i32> {
     let number = |pointer: &str| {
         object
@@ -30,7 +30,7 @@ pub fn replicas(object: &Value) -> Option<i32> {
     }
 }
 
-/// The pod template of a workload, or the Pod itself; `None` for a kind that is not divided.
+/// Returns the pod template of a workload, or the Pod itself, or `None` for a kind that is not divided.
 fn pod_of(object: &Value) -> Option<&Value> {
     match object["kind"].as_str()? {
         "Deployment" | "StatefulSet" | "ReplicaSet" | "Job" => object.pointer("/spec/template"),
@@ -39,10 +39,10 @@ fn pod_of(object: &Value) -> Option<&Value> {
     }
 }
 
-/// What one replica needs: requests, where it may run, and what it tolerates; `None` when it needs nothing.
+/// Returns the resource requests, node constraints and tolerations of one replica, or `None` if it has none.
 ///
-/// Its requests are those of all containers together, or of the largest init container if that is more, and its
-/// overhead. What a container limits and does not request counts as requested.
+/// The requests are the sum over all containers, or those of the largest init container if that is more, plus the pod
+/// overhead. A limit without a request counts as the request.
 pub fn requirements(object: &Value) -> Option<ReplicaRequirements> {
     let spec = &pod_of(object)?["spec"];
     let mut requests = Requests::new();
@@ -87,7 +87,7 @@ fn of_container(container: &Value) -> Requests {
     requests
 }
 
-/// The amounts that can be read: CPU in thousandths, everything else in whole units, rounded up.
+/// Parses a resource list and skips invalid quantities. CPU is rounded up to millicores, all others to whole units.
 fn amounts(list: &Value) -> Requests {
     let amount = |(name, value): (&String, &Value)| {
         let amount: Quantity = serde_json::from_value(value.clone()).ok()?;
@@ -105,24 +105,24 @@ fn amounts(list: &Value) -> Requests {
         .collect()
 }
 
-/// What can be read; admission has refused what cannot.
+/// Decodes an optional field. Errors are ignored, because admission has rejected invalid values.
 fn read<T: DeserializeOwned>(value: Option<&Value>) -> Option<T> {
     value.and_then(|value| serde_json::from_value(value.clone()).ok())
 }
 
-/// What spreading looks at of a template's pods.
+/// Returns the pod labels and constraints that topology spreading uses.
 pub fn pod(object: &Value) -> Option<Pod> {
     let pod = pod_of(object)?;
     Some(Pod {
         labels: read(pod.pointer("/metadata/labels")).unwrap_or_default(),
         constraints: read(pod.pointer("/spec/topologySpreadConstraints")).unwrap_or_default(),
-        // By the selector that these have to have. Other pods may be those of a Service.
+        // These kinds always have a selector. For other kinds, the caller checks whether a Service selects the pods.
         selected: ["Deployment", "StatefulSet", "ReplicaSet"]
             .contains(&object["kind"].as_str().unwrap_or_default()),
     })
 }
 
-/// Gives a copy so many replicas. One that does not say how many it wants, and kinds that have none, stay as they are.
+/// Sets the replica count of a manifest. A manifest without that field, or of a kind without replicas, is not changed.
 pub fn revise(object: &mut Value, replicas: i32) {
     let field = match object["kind"].as_str() {
         Some("Deployment" | "StatefulSet" | "ReplicaSet") => "/spec/replicas",
@@ -134,7 +134,7 @@ pub fn revise(object: &mut Value, replicas: i32) {
     }
 }
 
-/// Gives a copy of a Job so many completions.
+/// Sets the `completions` of a Job's manifest.
 pub fn complete(object: &mut Value, completions: i64) {
     if let Some(number) = object.pointer_mut("/spec/completions") {
         *number = completions.into();

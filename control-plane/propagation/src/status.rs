@@ -1,4 +1,4 @@
-//! What a binding shows of its copies.
+//! Computes the status of a binding from its Works.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,15 +14,15 @@ use serde_json::Value;
 
 use super::{aggregate::rollout, jobs::Assignment};
 
-/// What is said of a copy whose cluster is not Ready.
-pub const STALE: &str = "stale: the cluster is not Ready, this is what it reported last";
-/// What is said of a copy of which nothing was reported yet.
-pub const WAITING: &str = "the agent has not reported on it yet";
-/// What is said of a copy whose last report describes an earlier manifest.
+/// The `appliedMessage` of a cluster that is not Ready.
+pub const STALE: &str = "stale: the cluster is not Ready; showing its last reported status";
+/// The `appliedMessage` of a Work without a reported status.
+pub const WAITING: &str = "waiting for the agent to report a status";
+/// The `appliedMessage` of a Work whose last report describes an earlier manifest.
 pub const OUTDATED: &str = "the agent has not applied the latest change yet";
-/// The same while dispatching to the cluster is suspended.
+/// Replaces [`OUTDATED`] and [`WAITING`] while dispatching to the cluster is suspended.
 pub const SUSPENDED: &str = "dispatching is suspended, so the latest change is not applied";
-/// The number of clusters that a condition names.
+/// The maximum number of clusters that a condition names.
 const NAMED: usize = 5;
 
 /// The state of a binding's Works, as the planner knows it.
@@ -37,10 +37,10 @@ pub struct Delivery {
     pub job: Assignment,
 }
 
-/// What is wrong in the clusters of a binding.
+/// The problems in the clusters of a binding.
 #[derive(Clone, Debug, Default)]
 pub struct Problems {
-    /// A delivery has failed, as opposed to being under way.
+    /// Whether a delivery has failed, as opposed to being in progress.
     pub has_failure: bool,
     /// The `Degraded` conditions of the Works in Ready clusters, by cluster.
     pub degraded: Vec<(String, Condition)>,
@@ -77,13 +77,13 @@ impl Problems {
         let causes = self.degraded.iter();
         let causes = causes.map(|(cluster, cause)| format!("{cluster} ({})", cause.message));
         let causes: Vec<_> = causes.collect();
-        (!causes.is_empty()).then(|| format!("Pods do not run in {}", listed(causes)))
+        (!causes.is_empty()).then(|| format!("Pods are not running in {}", listed(causes)))
     }
 }
 
-/// One item per Work that is to stay, sorted by cluster.
+/// Returns one `aggregatedStatus` item for each Work that is not terminating, sorted by cluster.
 ///
-/// A copy whose cluster is not Ready is shown as it was reported last, its health Unknown, and is called stale.
+/// The item of a cluster that is not Ready has the last reported status, health Unknown, and the [`STALE`] message.
 pub fn reports<'a>(
     works: impl IntoIterator<Item = (&'a str, &'a Work)>,
     outdated: &BTreeSet<String>,
@@ -98,7 +98,7 @@ pub fn reports<'a>(
                 item.health = Some(Health::Unknown);
                 item.applied_message = match item.applied_message.as_str() {
                     "" => STALE.to_owned(),
-                    // Nothing that could be out of date.
+                    // Without a report, nothing can be stale.
                     WAITING => WAITING.to_owned(),
                     reported => format!("{reported} ({STALE})"),
                 };
@@ -142,7 +142,7 @@ fn item(cluster: &str, work: &Work, is_outdated: bool) -> AggregatedStatusItem {
     item
 }
 
-/// Replicas by cluster that exist there, as reported last.
+/// Returns the last reported number of replicas in each cluster.
 pub fn seen(status: &ResourceBindingStatus) -> Vec<(&str, i64)> {
     status
         .aggregated_status
@@ -157,8 +157,8 @@ pub fn seen(status: &ResourceBindingStatus) -> Vec<(&str, i64)> {
         .collect()
 }
 
-/// Replicas by cluster that exist there; `None` for what does not say how many it has, or has done its work. `kind` is the
-/// template's: a Deployment that has none yet leaves the number out.
+/// Returns the replicas that exist in each cluster, or `None` for an object that reports no count or has completed. `kind` is
+/// the template's kind: a Deployment without replicas omits the field, which counts as 0.
 pub fn made<'a>(kind: &str, status: &'a ResourceBindingStatus) -> BTreeMap<&'a str, Option<i64>> {
     let none = (kind == "Deployment").then_some(0);
     let items = status.aggregated_status.iter();
@@ -175,12 +175,12 @@ pub fn made<'a>(kind: &str, status: &'a ResourceBindingStatus) -> BTreeMap<&'a s
         .collect()
 }
 
-/// The items as a template's status is made of them.
+/// Prepares the items for aggregation into the template's status.
 ///
-/// - Of a stale one nothing counts as ready or available any more.
-/// - Where every cluster has all replicas, their sum reaches the template's number long before the last copy is there, and
-///   `kubectl rollout status` would take it for done. The new version of such a workload counts as observed once every
-///   copy is well, or stuck.
+/// - A stale item contributes no ready or available replicas, and no conditions.
+/// - For a duplicated workload, the sum reaches the template's replicas long before the last cluster is done, which
+///   `kubectl rollout status` would take for success. Its new generation therefore counts as observed only once every member
+///   object is healthy or has exceeded its progress deadline.
 pub fn countable(
     items: &[AggregatedStatusItem],
     spec: &ResourceBindingSpec,
@@ -215,7 +215,7 @@ pub fn countable(
     items
 }
 
-/// The status of a binding as it is to be.
+/// Returns the desired status of a binding.
 pub fn render(
     binding: &ResourceBinding,
     decision: &Decision,
@@ -298,7 +298,7 @@ pub fn render(
     status
 }
 
-/// Which copies are missing, by name, and why where that is known; a handful of them.
+/// Returns the message of `FullyApplied=False`, which names the first few clusters that lack the manifest, with the cause.
 fn missing(delivery: &Delivery, items: &[AggregatedStatusItem]) -> String {
     let Delivery {
         targets,
@@ -314,14 +314,14 @@ fn missing(delivery: &Delivery, items: &[AggregatedStatusItem]) -> String {
         );
     }
     if targets.is_empty() {
-        return "No cluster is chosen".into();
+        return "Not scheduled to any cluster".into();
     }
     let missing = targets
         .iter()
         .filter_map(
             |target| match items.iter().find(|item| item.cluster_name == **target) {
                 _ if faults.contains_key(target) => Some(format!("{target} ({})", faults[target])),
-                None => Some(format!("{target} (no work yet)")),
+                None => Some(format!("{target} (Work not created)")),
                 Some(item) if item.applied => None,
                 Some(item) => Some(format!("{target} ({})", item.applied_message)),
             },
@@ -386,8 +386,8 @@ mod tests {
 
     use super::*;
 
-    /// Regression: scaled from two to five in each of three clusters, `kubectl rollout status` said that it was done when
-    /// six of fifteen were there.
+    /// After scaling from two to five replicas in each of three clusters, `kubectl rollout status` must not report success when
+    /// only six of the fifteen exist.
     #[test]
     fn whole_copies_are_observed_when_they_are_there() {
         let observed = |replicas: [i32; 2], health: &str, progressing: &str| {
@@ -406,7 +406,7 @@ mod tests {
         assert!(!observed([5, 5], "Unhealthy", "True"));
         assert!(observed([5, 5], "Healthy", "True"));
         assert!(observed([5, 5], "Unhealthy", "False"), "stuck");
-        assert!(observed([3, 2], "Unhealthy", "True"), "their sum tells");
+        assert!(observed([3, 2], "Unhealthy", "True"), "divided");
     }
 
     #[test]

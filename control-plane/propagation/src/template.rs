@@ -1,4 +1,4 @@
-//! What propagation needs to know of a template.
+//! Extracts the fields of a resource template that propagation uses.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,12 @@ use serde_json::Value;
 
 use super::replicas::{pod, replicas, requirements};
 
-/// The facts of a template.
+/// The identity, labels and scheduling inputs of a resource template.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Facts {
     pub api_version: String,
     pub kind: String,
-    /// Empty for a cluster-scoped one.
+    /// Empty for a cluster-scoped template.
     pub namespace: String,
     pub name: String,
     pub uid: String,
@@ -22,11 +22,11 @@ pub struct Facts {
     pub resource_version: String,
     pub labels: BTreeMap<String, String>,
     pub terminating: bool,
-    /// Absent for kinds that have none.
+    /// The desired replicas, or `None` for a kind without replicas.
     pub replicas: Option<i32>,
-    /// What one replica needs.
+    /// The requests and node constraints of one replica.
     pub requirements: Option<ReplicaRequirements>,
-    /// What spreading looks at of its pods.
+    /// The pod labels and constraints that topology spreading uses.
     pub pod: Option<Pod>,
 }
 
@@ -65,7 +65,7 @@ impl Facts {
         }
     }
 
-    /// As policies see it.
+    /// Returns the fields that resource selectors match.
     pub fn selectable(&self) -> Template<'_> {
         Template {
             api_version: &self.api_version,
@@ -82,7 +82,7 @@ pub fn group_of(api_version: &str) -> &str {
     api_version.split_once('/').unwrap_or_default().0
 }
 
-/// Returns whether objects of a kind stand for a volume, whose data goes with them.
+/// Returns whether a kind is a volume or a claim, whose deletion may destroy data.
 pub fn is_volume(api_version: &str, kind: &str) -> bool {
     api_version == "v1" && ["PersistentVolumeClaim", "PersistentVolume"].contains(&kind)
 }

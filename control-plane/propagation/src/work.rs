@@ -1,4 +1,4 @@
-//! The Works of a binding: one per cluster, with what its agent is to apply.
+//! Renders the Works of a binding: one per cluster, with the manifest that the cluster's agent applies.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,15 +27,15 @@ use super::{
 };
 use crate::failover::{graceful_eviction, state_preservation};
 
-/// The clusters that are to have a Work: those of the decision, those that bindings depending on this one need, and for
-/// a while those that a copy is leaving.
+/// Returns the clusters that should have a Work: the binding's targets, those of the bindings that depend on it, and those
+/// with a graceful eviction in progress.
 pub fn targets(binding: &ResourceBindingSpec) -> BTreeSet<&str> {
     let mut targets = wanted_in(binding);
     targets.extend(graceful_eviction::keeping(binding));
     targets
 }
 
-/// The clusters that are to have a Work as the template and the policies are now.
+/// Returns the clusters whose Work is kept up to date: [`targets`] without those that are being evicted from.
 pub fn wanted_in(binding: &ResourceBindingSpec) -> BTreeSet<&str> {
     let required = binding
         .required_by
@@ -54,17 +54,17 @@ pub fn wanted_in(binding: &ResourceBindingSpec) -> BTreeSet<&str> {
 pub struct Slot<'a> {
     /// The Work's name.
     pub name: &'a str,
-    /// Its share of a Job's completions.
+    /// The cluster's share of a Job's completions.
     pub completions: Option<i64>,
-    /// The Work that exists.
+    /// The existing Work.
     pub standing: Option<&'a Work>,
 }
 
-/// The Work of a binding in a cluster, as it is to be. What others put on the one that stands stays. `metadata`: the
-/// template's; `pruned`: the template without what does not travel.
+/// Renders the desired Work of a binding for one cluster, keeping the metadata that other writers added. `metadata` is the
+/// template's metadata, and `pruned` is the template after [`prune`].
 ///
 /// # Errors
-/// An override policy cannot be applied: there is no copy rather than a wrong one.
+/// An override policy cannot be applied. No Work is rendered then, rather than a wrong one.
 pub fn render(
     metadata: &Value,
     pruned: &Value,
@@ -98,7 +98,7 @@ pub fn render(
         .cloned()
         .unwrap_or_else(|| derived_id(permanent_id(binding), cluster));
     let own = copy["metadata"]["annotations"][well_known::CONFLICT_RESOLUTION_ANNOTATION].as_str();
-    // The template's annotation wins over the policy. A value that is neither of the two takes nothing over.
+    // The template's annotation wins over the policy. An unknown value counts as `abort`.
     let conflict = match (own, &binding.spec.conflict_resolution) {
         (Some(well_known::CONFLICT_OVERWRITE), _) | (None, Some(ConflictResolution::Overwrite)) => {
             well_known::CONFLICT_OVERWRITE
@@ -145,7 +145,7 @@ pub fn render(
         standing_notes.remove(REPORT_CELLS_ANNOTATION);
     }
     let finalizers = work.metadata.finalizers.get_or_insert_default();
-    // The agent takes it away once the member is rid of the copy.
+    // The agent removes the finalizer once it has deleted or released the member object.
     if !finalizers
         .iter()
         .any(|name| name == well_known::EXECUTION_FINALIZER)
@@ -160,7 +160,7 @@ pub fn render(
             manifests: vec![manifest],
         },
         suspend_dispatching: is_suspended(&binding.spec, cluster),
-        // A volume survives every end of its Work, until the deletion of its template clears this field.
+        // A volume survives the deletion of its Work, unless the deletion of its template clears this field first.
         preserve_resources_on_deletion: binding.spec.preserve_resources_on_deletion == Some(true)
             || is_volume(&reference.api_version, &reference.kind),
     };
@@ -204,7 +204,7 @@ pub fn completions(
     jobs::assign(template, &binding, works).completions
 }
 
-/// How many replicas a copy asks for once override policies are applied; `None`: it has none, or nobody can say.
+/// Returns a cluster's replica count after overrides, or `None` if the kind has no replicas or an override fails.
 pub fn overridden(
     template: &Value,
     binding: &ResourceBindingSpec,
@@ -218,7 +218,7 @@ pub fn overridden(
     replicas(&copy).map(i64::from)
 }
 
-/// Gives a copy its share of the replicas.
+/// Sets a manifest's replicas to the cluster's share.
 fn divide(manifest: &mut Value, binding: &ResourceBindingSpec, cluster: &str) {
     let mut targets = binding.clusters.iter();
     let target = targets.find(|target| target.name == cluster);
@@ -227,7 +227,7 @@ fn divide(manifest: &mut Value, binding: &ResourceBindingSpec, cluster: &str) {
     }
 }
 
-/// A pruned copy, stamped with whose it is; `metadata` is the template's.
+/// Adds the labels and annotations that identify a manifest's template, binding and Work. `metadata` is the template's.
 pub(super) fn stamped(
     mut manifest: Value,
     metadata: &Value,
@@ -271,7 +271,7 @@ fn joined<'a>(keys: impl Iterator<Item = &'a String>) -> String {
     keys.into_iter().collect::<Vec<_>>().join(",")
 }
 
-/// An id that is the same whenever the same Work is made for the same binding.
+/// Derives a Work's permanent ID from its binding's ID and its cluster, so that a recreated Work has the same ID.
 pub(super) fn derived_id(binding: &str, cluster: &str) -> String {
     let digest = Sha256::digest(format!("{binding}/{cluster}"));
     let mut bytes = [0; 16];

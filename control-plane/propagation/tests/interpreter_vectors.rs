@@ -1,4 +1,4 @@
-//! Pruning, replicas and aggregated status against answers of the reference implementation
+//! Compares pruning, replicas, dependencies and status aggregation with results recorded from Karmada
 //! (`tests/data/karmada-vectors`, or the directory that `EVENKEEL_KARMADA_VECTORS` names).
 
 use std::{
@@ -28,7 +28,7 @@ fn cases(op: &str) -> Vec<Value> {
     };
     let mut text = String::new();
     for folder in &folders {
-        // Not every topic has more cases.
+        // A folder need not have vectors for every topic.
         if let Ok(file) = std::fs::File::open(folder.join("interpreter.jsonl.gz")) {
             flate2::read::GzDecoder::new(file)
                 .read_to_string(&mut text)
@@ -44,7 +44,7 @@ fn cases(op: &str) -> Vec<Value> {
     cases
 }
 
-/// `null`, absent, empty and zero may stand for each other.
+/// Removes null, empty and zero fields, so that they compare equal to absent fields.
 fn bare(value: &Value) -> Value {
     match value {
         Value::Object(fields) => {
@@ -65,7 +65,7 @@ fn bare(value: &Value) -> Value {
     }
 }
 
-/// The reference leaves the second of two generated token secrets that follow each other.
+/// Prunes a ServiceAccount again, because Karmada keeps the second of two adjacent generated token Secrets.
 fn without_tokens(object: &Value) -> Value {
     let mut object = object.clone();
     if object["kind"] == "ServiceAccount" {
@@ -74,7 +74,7 @@ fn without_tokens(object: &Value) -> Value {
     object
 }
 
-/// The reference takes a StatefulSet for observed by the member's own generation, whatever template it is of.
+/// Returns whether a case hits a known deviation: Karmada ignores the template's generation when it observes a StatefulSet.
 fn is_observed_otherwise(object: &Value, items: &[AggregatedStatusItem]) -> bool {
     let is_of_another = |item: &AggregatedStatusItem| {
         let status = item.status.as_ref();
@@ -131,7 +131,7 @@ fn replicas_and_what_one_needs_are_read_as_in_the_reference() {
             let (got, needs) = (replicas(object), requirements(object));
             let expect = &case["expect"];
             let same = if expect.get("error").is_some() {
-                // A kind without replicas; or an object that no server accepts, which asks for none.
+                // The kind has no replicas, or the object is invalid and has none.
                 got.unwrap_or(0) == 0
             } else {
                 let expected: Option<ReplicaRequirements> =
@@ -154,7 +154,7 @@ fn what_is_mentioned_is_found_as_in_the_reference() {
         .filter_map(|case| {
             let object = &case["input"]["object"];
             let got = dependencies(object);
-            // A certificate without a secret is the default one, and no fault: the reference fails on it.
+            // A TLS entry without a Secret selects the default certificate and is valid, but Karmada fails on it.
             let default_certificate = object["kind"] == "Ingress"
                 && object["spec"]["tls"]
                     .as_array()
@@ -171,7 +171,7 @@ fn what_is_mentioned_is_found_as_in_the_reference() {
 
 #[test]
 fn the_same_kinds_have_rules_as_in_the_reference() {
-    // Here a rule holds for a kind in every version. No Kubernetes serves another one any more, so no template has it.
+    // Evenkeel's rules apply to every version of a kind. Kubernetes serves only these versions, so no template has another.
     let served = [
         "apps/v1",
         "batch/v1",
@@ -210,7 +210,7 @@ fn copies_are_revised_as_in_the_reference() {
                 &mut object,
                 i32::try_from(replicas).expect("a number of replicas"),
             );
-            // Where the reference has an error (no rule, or no number), the copy stays as it is.
+            // Where Karmada returns an error (no rule, or no replica field), the manifest stays unchanged.
             let expected = match case["expect"].get("error") {
                 Some(_) => &case["input"]["object"],
                 None => &case["expect"]["object"],
@@ -239,7 +239,7 @@ fn status_is_aggregated_as_in_the_reference() {
             let says = |status: &Value| bare(&json!({ "status": status }));
             if got.is_none() != (case["expect"]["sameObject"] == true) {
                 let status = &case["expect"]["status"];
-                // Where nothing but what says nothing would be written, nothing is.
+                // A status that differs only in empty fields is not written.
                 if got.is_some() || says(status) != says(&object["status"]) {
                     return Some(format!("{}: written or not: {got:?}", case["id"]));
                 }

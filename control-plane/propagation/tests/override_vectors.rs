@@ -1,4 +1,4 @@
-//! Override policies against answers of the reference implementation
+//! Compares the results of override policies with results recorded from Karmada
 //! (`tests/data/karmada-vectors`, or the directory that `EVENKEEL_KARMADA_VECTORS` names).
 
 use std::{
@@ -26,7 +26,7 @@ fn cases() -> Vec<Value> {
     };
     let mut text = String::new();
     for folder in &folders {
-        // Not every topic has more cases.
+        // A folder need not have vectors for every topic.
         if let Ok(file) = std::fs::File::open(folder.join("overrides.jsonl.gz")) {
             flate2::read::GzDecoder::new(file)
                 .read_to_string(&mut text)
@@ -41,8 +41,7 @@ fn cases() -> Vec<Value> {
     cases
 }
 
-/// Defects that are not copied, each with what it does to an object; where that explains the reference's answer, ours may
-/// differ.
+/// Returns the known Karmada defect that explains a different result, if there is one. Evenkeel does not reproduce these.
 fn defect(case: &Value, got: &Value) -> Option<&'static str> {
     let text = case["input"].to_string();
     let both = text.split('"').any(|word| {
@@ -67,7 +66,7 @@ fn without_digests(object: &Value) -> String {
     words.split('"').map(cut).collect::<Vec<_>>().join("\"")
 }
 
-/// Text that is a document may be written in other ways.
+/// Compares two values. Strings that hold a JSON or YAML document are compared by content.
 fn same(a: &Value, b: &Value) -> bool {
     match (a, b) {
         (Value::Object(a), Value::Object(b)) => {

@@ -1,4 +1,4 @@
-//! Propagation over a model of the API server: what is asked for is carried out until nothing more is.
+//! Tests the planner against a model of the API server, by applying plans until one is empty.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -37,7 +37,7 @@ fn cluster(name: &str, ready: bool, terminating: bool) -> Arc<ClusterView> {
     })
 }
 
-/// One with room for ten pods.
+/// Returns a Ready cluster with capacity for ten pods.
 fn roomy(name: &str) -> Arc<ClusterView> {
     let summary = serde_json::from_value(json!({"allocatable": {"pods": "10"}})).unwrap();
     let resources = Resources::new(Arc::default(), &summary);
@@ -132,7 +132,7 @@ impl World {
                 self.binding = Some(binding);
             }
             Action::UpdateBinding(mut binding) => {
-                let old = self.binding.as_ref().expect("it is there");
+                let old = self.binding.as_ref().expect("it exists");
                 if old.spec != binding.spec {
                     binding.metadata.generation = old.metadata.generation.map(|n| n + 1);
                 }
@@ -145,10 +145,10 @@ impl World {
                 self.binding = (!done).then_some(binding);
             }
             Action::UpdateBindingStatus(binding) => {
-                self.binding.as_mut().expect("it is there").status = binding.status;
+                self.binding.as_mut().expect("it exists").status = binding.status;
             }
             Action::DeleteBinding => {
-                let binding = self.binding.as_mut().expect("it is there");
+                let binding = self.binding.as_mut().expect("it exists");
                 binding.metadata.deletion_timestamp = Some(Time(now()));
             }
             Action::CreateWork { cluster, mut work } => {
@@ -156,34 +156,34 @@ impl World {
                 assert!(self.works.insert(cluster, work).is_none());
             }
             Action::UpdateWork { cluster, mut work } => {
-                let old = self.works.get(&cluster).expect("it is there");
+                let old = self.works.get(&cluster).expect("it exists");
                 work.status.clone_from(&old.status);
                 self.works.insert(cluster, work);
             }
             Action::DeleteWork { cluster } => {
-                let work = self.works.get_mut(&cluster).expect("it is there");
+                let work = self.works.get_mut(&cluster).expect("it exists");
                 work.metadata.deletion_timestamp = Some(Time(now()));
             }
             Action::UpdateTemplateStatus(template) => self.template = Some(template),
         }
     }
 
-    /// What people were told since the last time.
+    /// Returns the scheduling Events since the last call.
     fn told(&mut self) -> Vec<String> {
         std::mem::take(&mut self.news)
     }
 
-    /// Until nothing is asked for any more.
+    /// Applies plans until one is empty.
     fn settle(&mut self) {
         for _ in 0..20 {
             if self.step().is_empty() {
                 return;
             }
         }
-        panic!("it never comes to rest: {:?}", self.step());
+        panic!("the planner does not converge: {:?}", self.step());
     }
 
-    /// Every agent takes away what is to go, and reports on the rest.
+    /// Simulates the agents: removes terminating Works, and reports all others as applied and healthy.
     fn agents(&mut self) {
         self.works
             .retain(|_, work| work.metadata.deletion_timestamp.is_none());
@@ -231,7 +231,7 @@ fn placed() -> World {
     world
 }
 
-/// 5003 of the reference: the marks by which copies are known came from a webhook, and without it nothing was managed any more.
+/// Karmada issue 5003: the labels that mark member objects as managed must not depend on a webhook.
 #[test]
 fn a_claimed_template_becomes_a_binding_and_works() {
     let world = placed();
@@ -283,7 +283,7 @@ fn a_claimed_template_becomes_a_binding_and_works() {
     let (status, _, message) = world.condition("FullyApplied");
     assert_eq!(status, "False");
     assert!(
-        message.contains("a (the agent has not reported on it yet)"),
+        message.contains("a (waiting for the agent to report a status)"),
         "{message}"
     );
 }
@@ -309,7 +309,7 @@ fn status_comes_back_to_binding_and_template() {
     assert!(items.iter().all(|item| item.applied));
 }
 
-/// 397 of the reference: the status of the template was sent to the members, which sent back their own, for ever.
+/// Karmada issue 397: sending a template's status to the members causes an endless loop of updates.
 #[test]
 fn the_status_of_a_template_does_not_travel() {
     let mut world = placed();
@@ -326,7 +326,7 @@ fn the_status_of_a_template_does_not_travel() {
     assert_eq!(world.template.as_ref().unwrap()["status"]["replicas"], 4);
 }
 
-/// 7373 of the reference: for a moment a member did not say what it serves, and was left by everything.
+/// Karmada issue 7373: a member that briefly reports no APIs must not lose its workloads.
 #[test]
 fn a_cluster_that_does_not_say_what_it_serves_keeps_what_it_has() {
     let mut world = placed();
@@ -341,7 +341,7 @@ fn a_cluster_that_does_not_say_what_it_serves_keeps_what_it_has() {
     assert!(world.works.values().all(stays));
 }
 
-/// 2989 of the reference: "2/2 ready", while the cluster was down.
+/// Karmada issue 2989: a template must not show "2/2 ready" while its cluster is down.
 #[test]
 fn copies_of_a_cluster_that_is_not_ready_are_shown_as_stale() {
     let mut world = placed();
@@ -363,7 +363,7 @@ fn copies_of_a_cluster_that_is_not_ready_are_shown_as_stale() {
         world.template.as_ref().unwrap()["status"]["readyReplicas"],
         2
     );
-    assert_eq!(world.works.len(), 2, "not Ready alone shrinks nothing");
+    assert_eq!(world.works.len(), 2, "no Work is deleted");
 }
 
 #[test]
@@ -382,7 +382,7 @@ fn a_work_stays_until_its_agent_has_removed_the_copy() {
     assert!(world.works.is_empty());
 }
 
-/// Regression: the binding went with the policy, and every running copy in all members with it.
+/// Deleting a policy must not delete the binding, and with it the workload in every member.
 #[test]
 fn a_workload_outlives_its_policy_where_it_is() {
     let mut world = placed();
@@ -405,9 +405,9 @@ fn a_workload_outlives_its_policy_where_it_is() {
     assert_eq!(world.works, works);
     let (status, _, message) = world.condition("Scheduled");
     assert_eq!(status, "True");
-    assert!(message.contains("No policy claims it"), "{message}");
+    assert!(message.contains("No policy claims"), "{message}");
 
-    // The copies follow their template, each with the replicas that it was given; nobody places it anew.
+    // The Works follow edits of the template, but keep their clusters and replica counts.
     let template = world.template.as_mut().unwrap();
     template["metadata"]["generation"] = json!(2);
     template["spec"]["replicas"] = json!(9);
@@ -423,7 +423,7 @@ fn a_workload_outlives_its_policy_where_it_is() {
         [("a", json!(2), json!(true)), ("b", json!(2), json!(true))]
     );
 
-    // A cluster that fails is not left, for nothing would take its place; one that goes is.
+    // A failed cluster is kept, because nothing would replace it. A terminating cluster is dropped.
     world.failover.rules.enabled = true;
     world.fleet[0] = cluster("a", false, false);
     world.settle();
@@ -434,8 +434,7 @@ fn a_workload_outlives_its_policy_where_it_is() {
     assert_eq!(world.binding.as_ref().unwrap().spec.clusters.len(), 1);
 }
 
-/// Regression: a template that was deleted and made anew before anybody looked was placed where the old one had been, though
-/// no policy claimed it.
+/// A template that is deleted and recreated between two reconciles must not inherit the old placement if no policy claims it.
 #[test]
 fn a_template_that_is_made_anew_is_not_the_old_one() {
     let mut world = placed();
@@ -491,8 +490,8 @@ fn a_policy_that_comes_later_takes_a_workload_over_without_a_gap() {
     assert_eq!(binding::holder(binding), Some(("shop", "next")));
 }
 
-/// Regression: where a cluster that had just come back was to take over, and the policy ended meanwhile, the old copy stayed
-/// for all of its time: nobody looked again when the new one's reports counted.
+/// If the policy is deleted during a move to a cluster that just became Ready, the template must be requeued for the moment when
+/// that cluster's reports count. Otherwise the old member object stays for the whole grace period.
 #[test]
 fn a_move_goes_on_to_its_end_without_its_policy() {
     let only = |name: &str| {
@@ -526,7 +525,7 @@ fn a_move_goes_on_to_its_end_without_its_policy() {
     assert!(world.works["a"].metadata.deletion_timestamp.is_some());
 }
 
-/// Regression: a policy that could not be read after an upgrade counted as one that claims nothing.
+/// A policy that cannot be decoded after an upgrade must keep its claims.
 #[test]
 fn a_policy_that_cannot_be_read_keeps_what_it_has() {
     let mut world = placed();
@@ -540,7 +539,7 @@ fn a_policy_that_cannot_be_read_keeps_what_it_has() {
     assert_eq!(binding.spec, before.spec);
     assert_eq!(
         binding.metadata, before.metadata,
-        "it is still that policy's"
+        "the policy keeps its claim"
     );
     assert_eq!(world.works, works);
     let (status, reason, message) = world.condition("Scheduled");
@@ -611,7 +610,7 @@ fn nothing_is_placed_until_the_priority_class_is_there() {
     assert_eq!(spec.schedule_priority.as_ref().unwrap().priority, 7);
 }
 
-/// One event for each new placement and each new kind of failure, whatever the fleet does meanwhile.
+/// Each new placement and each new failure reason gets one Event, however else the fleet changes.
 #[test]
 fn people_are_told_of_a_decision_when_it_changes() {
     let mut world = World {
@@ -629,7 +628,7 @@ fn people_are_told_of_a_decision_when_it_changes() {
     assert_eq!(
         world.told(),
         [""; 0],
-        "another number of clusters is no news"
+        "a different cluster count causes no Event"
     );
     world.fleet.insert(0, cluster("a", true, false));
     world.settle();
@@ -662,7 +661,7 @@ fn an_explanation_names_every_cluster_once_and_is_the_decision_itself() {
     };
     let standing = world.binding.as_ref().unwrap();
     let (wanted, decision) = explained(&snapshot, now()).unwrap();
-    assert_eq!(wanted.spec, standing.spec, "it is at rest");
+    assert_eq!(wanted.spec, standing.spec, "the binding is up to date");
     let status = explain::status(standing, &wanted, &decision, world.fleet.len());
     assert_eq!(status.scheduled, Some(true));
     let clusters: Vec<_> = status
@@ -696,7 +695,7 @@ fn an_explanation_names_every_cluster_once_and_is_the_decision_itself() {
     assert_eq!(domains, [("a", 1, 1), ("b", 1, 1)]);
     assert_eq!(explain::spec(standing).policy, "shop/everywhere");
 
-    // One that is on its way out is there with the reason.
+    // A cluster that the placement drops is listed with the reason.
     world.fleet[1] = cluster("b", true, true);
     let snapshot = Snapshot {
         accounted: true,
@@ -711,7 +710,6 @@ fn an_explanation_names_every_cluster_once_and_is_the_decision_itself() {
     );
 }
 
-/// Replicas of the copies, by cluster.
 #[test]
 fn nothing_is_placed_until_the_override_policies_are_there_that_it_depends_on() {
     let mut world = World {
@@ -733,7 +731,7 @@ fn nothing_is_placed_until_the_override_policies_are_there_that_it_depends_on() 
     world.settle();
     assert_eq!(world.works.len(), 1);
     assert_eq!(world.condition("Scheduled").0, "True");
-    // What is placed stays when one of them goes.
+    // Existing Works stay when a dependent override policy is deleted.
     world.awaited = vec!["registry".into()];
     world.fleet.push(cluster("m2", true, false));
     world.settle();
@@ -752,7 +750,7 @@ fn a_lazy_policy_takes_effect_with_the_next_change_of_the_template() {
         fleet: vec![cluster("m1", true, false), cluster("m2", true, false)],
         ..World::default()
     };
-    // As the controller has it: the policy, put off if it says so.
+    // Apply the policy as the controller does, which defers it if it is Lazy.
     let follow = |world: &mut World, policy: Claim| {
         let mut claim = policy;
         let template = Facts::of(world.template.as_ref().unwrap());
@@ -761,7 +759,7 @@ fn a_lazy_policy_takes_effect_with_the_next_change_of_the_template() {
         }
         world.claim = Some(claim);
         world.settle();
-        // The old copy goes when the new one is well.
+        // The old Work is deleted once the new one is healthy.
         for _ in 0..2 {
             world.agents();
             world.settle();
@@ -771,35 +769,35 @@ fn a_lazy_policy_takes_effect_with_the_next_change_of_the_template() {
     assert_eq!(
         follow(&mut world, named("m1", true)),
         ["m1"],
-        "what is new is placed"
+        "a new template is placed"
     );
     assert_eq!(
         follow(&mut world, named("m2", true)),
         ["m1"],
-        "the change is put off"
+        "the policy edit is deferred"
     );
     world.fleet.push(cluster("m3", true, false));
     assert_eq!(
         follow(&mut world, named("m2", true)),
         ["m1"],
-        "and stays so"
+        "a fleet change does not activate it"
     );
     world.template.as_mut().unwrap()["metadata"]["labels"]["edit"] = json!("one");
     assert_eq!(follow(&mut world, named("m2", true)), ["m2"]);
     assert_eq!(
         follow(&mut world, named("m3", false)),
         ["m3"],
-        "one that is not lazy"
+        "a policy that is not Lazy applies at once"
     );
     assert_eq!(
         follow(&mut world, named("m1", true)),
         ["m3"],
-        "it turned lazy"
+        "an edit that makes the policy Lazy is deferred"
     );
     assert_eq!(
         follow(&mut world, named("m1", false)),
         ["m1"],
-        "and eager again"
+        "removing Lazy applies the policy at once"
     );
 }
 
@@ -814,7 +812,7 @@ fn copies(world: &World) -> Vec<(&str, &Value)> {
         .collect()
 }
 
-/// Replicas divided over `a` and `b` by these weights.
+/// Returns a placement that divides the replicas over `a` and `b` by these weights.
 fn weighed(a: i64, b: i64) -> Value {
     json!({"replicaScheduling": {
         "replicaSchedulingType": "Divided", "replicaDivisionPreference": "Weighted",
@@ -823,7 +821,7 @@ fn weighed(a: i64, b: i64) -> Value {
             {"targetCluster": {"clusterNames": ["b"]}, "weight": b}]}}})
 }
 
-/// What each copy asks for.
+/// Returns the replica count of each Work, by cluster.
 fn shares(world: &World) -> Vec<(String, i64)> {
     let share =
         |(name, spec): (&str, &Value)| (name.to_owned(), spec["replicas"].as_i64().unwrap());
@@ -916,7 +914,7 @@ fn a_job_keeps_a_manifest_that_differs_only_in_pruned_fields() {
     assert_eq!(copies(&world)[0].1["suspend"], true);
 }
 
-/// Members refuse another number of completions: with one cluster replaced, the Jobs of the others failed to apply.
+/// Members reject a change of `completions`, so replacing one cluster must not change the shares of the others.
 #[test]
 fn a_job_that_moves_leaves_the_completions_of_the_others_alone() {
     let serving = |name: &str| {
@@ -1011,14 +1009,14 @@ fn copies_differ_as_override_policies_say() {
     assert!(notes(&world, "b")[note].contains(r#""policyName":"differ""#));
     assert!(!notes(&world, "a").contains_key(note));
 
-    // One that cannot be applied changes nothing, and is named.
+    // A failing policy changes no Work, and the condition names it.
     world.overrides = vec![policy("replace", "/spec/missing")];
     world.settle();
     assert_eq!(replicas(&world), [2, 7]);
     let (status, _, message) = world.condition("FullyApplied");
     assert_eq!(status, "False");
     assert!(
-        message.contains("override policy shop/differ: nothing is at"),
+        message.contains("override policy shop/differ: path"),
         "{message}"
     );
 
@@ -1028,8 +1026,8 @@ fn copies_differ_as_override_policies_say() {
     assert!(!notes(&world, "b").contains_key(note));
 }
 
-/// Regression: where an override policy lowers the replicas of one copy, the others waited ten minutes for those that it never
-/// had before they gave their own up.
+/// If an override policy lowers the replicas in one cluster, the others must not wait for replicas that it will never have
+/// before they scale down.
 #[test]
 fn a_share_that_an_override_policy_lowers_is_not_waited_for() {
     for (own, asked) in [(1, [1, 1]), (9, [1, 9])] {
@@ -1064,7 +1062,7 @@ fn a_share_that_an_override_policy_lowers_is_not_waited_for() {
     }
 }
 
-/// Regression: an override policy that could not be read was as good as deleted, and copies lost what it had changed.
+/// An override policy that cannot be decoded must not count as deleted, which would revert its overrides.
 #[test]
 fn copies_stay_as_they_are_while_an_override_policy_cannot_be_read() {
     let mut world = placed();
@@ -1079,7 +1077,7 @@ fn copies_stay_as_they_are_while_an_override_policy_cannot_be_read() {
     assert_eq!(world.works, works);
     let (_, _, message) = world.condition("FullyApplied");
     assert!(
-        message.contains("override policy shop/differ: it cannot be read"),
+        message.contains("override policy shop/differ: failed to decode"),
         "{message}"
     );
 }
@@ -1122,11 +1120,11 @@ fn what_is_needed_goes_along_and_leaves_with_the_last_that_needs_it() {
         .collect();
     assert_eq!(staying, ["a"]);
 
-    // A policy of its own comes on top.
+    // The dependency's own policy adds its clusters.
     world.claim = Some(claim(&json!({"clusterAffinity": {"clusterNames": ["b"]}})));
     world.settle();
     assert_eq!(world.binding.as_ref().unwrap().spec.clusters[0].name, "b");
-    // Without that it stays where the policy had it; what only others need goes with the last of them.
+    // Without that policy the placement is kept. A binding without a placement is deleted with its last dependent.
     world.claim = None;
     world.settle();
     world.required_by.clear();
@@ -1180,8 +1178,8 @@ fn held_delivery_is_marked_on_the_work() {
     assert!(world.works["b"].spec.suspend_dispatching);
 }
 
-/// Regression: copies that were to outlive their template outlived every move as well: the workload ran twice, and where it
-/// came back its own old copy was in its way.
+/// `preserveResourcesOnDeletion` must not apply to moves. The workload would run twice, and the old object would block its
+/// return to that cluster.
 #[test]
 fn only_the_end_of_the_template_leaves_copies_behind() {
     let preserving = |names: &[&str]| {
@@ -1237,8 +1235,8 @@ fn change() -> impl Strategy<Value = Change> {
 }
 
 proptest! {
-    /// Whatever changes in whatever order: it comes to rest, and then the Works are exactly those of the decision, and of a
-    /// last healthy copy that it left.
+    /// After any sequence of changes the planner converges, and the Works are exactly those of the target clusters and of the
+    /// clusters with an eviction task.
     #[test]
     fn it_comes_to_rest_with_the_works_of_the_decision(
         changes in proptest::collection::vec(change(), 1..30),
@@ -1274,7 +1272,7 @@ proptest! {
                 })
                 .collect();
         }
-        // Agents answer, and take away what is to go, as often as it takes.
+        // Let the agents report and remove Works until nothing changes.
         for _ in 0..4 {
             world.settle();
             world.agents();
@@ -1294,7 +1292,7 @@ proptest! {
                     .iter()
                     .map(|target| target.name.clone())
                     .collect::<Vec<_>>();
-                // A copy that the placement has left stays until all others are healthy, or its time is over.
+                // A dropped cluster keeps its Work until all targets are healthy or the grace period expires.
                 let tasks = &binding.spec.graceful_eviction_tasks;
                 let is_ready = |name: &String| {
                     let mut clusters = world.fleet.iter();

@@ -1,5 +1,5 @@
-//! Every field of a propagation policy is acted on, or refused with its path. The table has a row for each field that the
-//! schema has, and no other: who adds a field says here what it does.
+//! Checks that every field of a PropagationPolicy has an effect or is rejected with its path. The table has exactly one row for
+//! each field of the schema, so a new field needs a new row.
 
 use std::{collections::BTreeSet, path::Path};
 
@@ -8,13 +8,13 @@ use serde_json::{Value, json};
 
 use crate::failover::world::{ROW, World};
 
-/// What becomes of a field.
+/// The evidence that a field is handled.
 enum Fate {
-    /// Of two policies that differ in it alone something different comes.
+    /// Two policies that differ only in this field have different outcomes.
     Changes(Value, Value),
-    /// It takes other policies or templates to see it: a test of this name, in this file, does.
+    /// The effect needs other policies or templates, and is covered by the test with this file and name.
     Seen(&'static str, &'static str),
-    /// A policy with it is refused, at this path.
+    /// Validation rejects this policy at this path.
     Refused(Value, &'static str),
 }
 use Fate::{Changes, Refused, Seen};
@@ -25,13 +25,13 @@ const AFFINITY: (&str, &str) = (
 );
 const CELLS: &str = "control-plane/placement/tests/rules/cells.rs";
 const DECISION: &str = "control-plane/placement/tests/rules/decision.rs";
-const PROPAGATION: &str = "control-plane/tests/propagation.rs";
+const PROPAGATION: &str = "control-plane/propagation/tests/plan.rs";
 
 fn placed(placement: &Value) -> Value {
     json!({ "placement": placement })
 }
 
-/// By fixed weights, m0 as given and m1 with 1.
+/// Returns a policy with static weights: `first` as given, and 1 for m1.
 fn weights(first: &Value, more: &Value) -> Value {
     let mut strategy = json!({
         "replicaSchedulingType": "Divided", "replicaDivisionPreference": "Weighted",
@@ -48,7 +48,7 @@ fn grouped(constraints: &Value) -> Value {
     placed(&json!({ "spreadConstraints": constraints }))
 }
 
-/// One copy, that leaves where it fails.
+/// Returns a policy for one cluster with application failover.
 fn failing(application: &Value) -> Value {
     let mut behaviour = json!({"decisionConditions": {"tolerationSeconds": 30}});
     for (field, value) in application.as_object().into_iter().flatten() {
@@ -354,14 +354,14 @@ fn table() -> Vec<(&'static str, Fate)> {
             "priority",
             Seen(
                 "control-plane/placement/src/claim.rs",
-                "a_policy_keeps_what_it_claims_unless_one_that_may_takes_it",
+                "a_policy_keeps_its_claim_unless_preempted",
             ),
         ),
         (
             "preemption",
             Seen(
                 "control-plane/placement/src/claim.rs",
-                "a_policy_keeps_what_it_claims_unless_one_that_may_takes_it",
+                "a_policy_keeps_its_claim_unless_preempted",
             ),
         ),
         (
@@ -389,8 +389,8 @@ fn table() -> Vec<(&'static str, Fate)> {
         (
             "failover.application.gracePeriodSeconds",
             Seen(
-                "control-plane/src/failover/tasks.rs",
-                "a_task_has_the_time_that_it_was_given",
+                "control-plane/propagation/src/failover/graceful_eviction.rs",
+                "grace_period_counts_from_the_creation_of_the_task",
             ),
         ),
         (
@@ -451,10 +451,7 @@ fn table() -> Vec<(&'static str, Fate)> {
         ),
         (
             "schedulePriority.priorityClassName",
-            Seen(
-                PROPAGATION,
-                "nothing_is_placed_until_the_priority_class_is_there",
-            ),
+            Seen(PROPAGATION, "scheduling_waits_for_the_priority_class"),
         ),
         (
             "schedulePriority.priorityClassSource",
@@ -466,7 +463,7 @@ fn table() -> Vec<(&'static str, Fate)> {
     ]
 }
 
-/// Regression: each was accepted, and made no difference beside the others.
+/// A field that has no effect in combination with others must not be accepted silently.
 #[test]
 fn fields_that_have_no_effect_together_are_refused_or_warned_of() {
     let kinds = evenkeel_kinds::fleet();
@@ -480,7 +477,7 @@ fn fields_that_have_no_effect_together_are_refused_or_warned_of() {
     let divided = |preference: &str, weights: &Value| json!({"replicaSchedulingType": "Divided", "replicaDivisionPreference": preference, "weightPreference": weights});
     let none = Value::Null;
     let scheduling = "spec.placement.replicaScheduling";
-    // A placement, what is refused of it, and what is warned of.
+    // Each row has a placement, the paths of its errors, and the paths of its warnings.
     let table = [
         (
             json!({"topologySpreadConstraints": spread, "replicaScheduling": divided("Weighted", &weights)}),
@@ -532,7 +529,7 @@ fn fields_that_have_no_effect_together_are_refused_or_warned_of() {
     for (placement, refused, warned) in table {
         let selectors = [selector("apps/v1", "Deployment")];
         let found = judged(json!({"resourceSelectors": selectors, "placement": placement}));
-        // What is refused need not be warned of.
+        // A rejected policy need not have warnings.
         let (errors, warnings) = found;
         assert_eq!(errors, refused, "{placement}");
         if errors.is_empty() {
@@ -549,7 +546,7 @@ fn fields_that_have_no_effect_together_are_refused_or_warned_of() {
     assert_eq!(warnings, ["spec.resourceSelectors[2]"]);
 }
 
-/// All fields of a schema that have no fields of their own.
+/// Collects the paths of all leaf fields of a schema.
 pub fn leaves(schema: &Value, path: &str, found: &mut BTreeSet<String>) {
     let schema = schema.get("items").unwrap_or(schema);
     let fields = schema.get("properties").and_then(Value::as_object);
@@ -580,13 +577,13 @@ fn every_field_is_in_the_table_and_nothing_else() {
         }
         assert!(
             left.len() < before,
-            "{field} is no field, or twice in the table"
+            "{field} is not in the schema, or is in the table twice"
         );
     }
-    assert_eq!(left, BTreeSet::new(), "fields without a fate");
+    assert_eq!(left, BTreeSet::new(), "fields without a row");
 }
 
-/// What can be seen of a policy: the copies, and how they move when one member is silent and the application fails in others.
+/// Returns the placements and Works of a policy over time, while a member is partitioned and the application fails in two.
 fn outcome(spec: &Value) -> String {
     let mut world = World::new(4, 4, spec);
     let mut seen = Vec::new();
@@ -651,7 +648,7 @@ fn every_field_that_is_accepted_does_something() {
                 for spec in [&without, &with] {
                     assert_eq!(refused(spec), [""; 0], "{field}: {spec}");
                 }
-                assert!(outcome(&without) != outcome(&with), "{field} does nothing");
+                assert!(outcome(&without) != outcome(&with), "{field} has no effect");
             }
             Refused(spec, path) => assert_eq!(refused(&spec), [path], "{field}"),
             Seen(file, test) => {

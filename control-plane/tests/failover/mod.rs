@@ -1,4 +1,4 @@
-//! Failover and placement over a simulated fleet: what happened to users of other systems, and thousands of schedules.
+//! Tests failover and placement on a simulated fleet, with regressions from Karmada's issues and seeded fault schedules.
 
 mod fields;
 mod overriders;

@@ -1,5 +1,5 @@
-//! Every field of override policies and of taint policies does something: of two policies that differ in it something different
-//! comes. What is refused of them is in the vectors of validation.
+//! Checks that every field of an override policy and of a ClusterTaintPolicy has an effect: two policies that differ in it have
+//! different outcomes. The validation vectors cover the rejected values.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::failover::fields::leaves;
 
-/// A field, and two values of what it is in.
+/// A field's path, and two values of its parent object that differ in that field.
 type Row = (&'static str, Value, Value);
 
 fn cluster() -> ClusterView {
@@ -34,7 +34,7 @@ fn workload() -> Value {
     })
 }
 
-/// What becomes of the workload.
+/// Returns the overridden workload as JSON, or the error.
 fn copy(spec: &Value) -> String {
     let spec: OverrideSpec = serde_json::from_value(spec.clone()).expect("a spec");
     let policy = Policy {
@@ -223,7 +223,7 @@ fn overriders() -> Vec<Row> {
     rows
 }
 
-/// Two targets, of which the first has the cluster.
+/// Returns pairs of cluster selectors, of which only the first matches the cluster.
 fn targets() -> Vec<Row> {
     let region = |region: &str| {
         json!({"fieldSelector": {"matchExpressions": [
@@ -270,7 +270,7 @@ fn selectors() -> Vec<Row> {
     ]
 }
 
-/// Every row has to make a difference, and together they have to be all fields of a schema.
+/// Asserts that every row changes the outcome, and that the rows cover all fields of the schema.
 fn holds(shape: &Value, rows: Vec<(String, Value, Value)>, outcome: impl Fn(&Value) -> String) {
     let mut left = BTreeSet::new();
     leaves(shape, "", &mut left);
@@ -282,11 +282,11 @@ fn holds(shape: &Value, rows: Vec<(String, Value, Value)>, outcome: impl Fn(&Val
                 left.remove(&field);
             }
         }
-        assert!(left.len() < before, "{field} is no field, or there twice");
+        assert!(left.len() < before, "{field} is unknown or listed twice");
         let (one, other) = (outcome(&one), outcome(&other));
-        assert!(one != other, "{field} does nothing: {one}");
+        assert!(one != other, "{field} has no effect: {one}");
     }
-    assert_eq!(left, BTreeSet::new(), "fields that nothing is said of");
+    assert_eq!(left, BTreeSet::new(), "fields without a row");
 }
 
 #[test]
@@ -320,7 +320,7 @@ fn every_field_of_an_override_policy_does_something() {
     holds(&OverrideSpec::shape(), rows, copy);
 }
 
-/// The taints of a cluster that is not Ready and had one, under a policy.
+/// Returns the taints of a cluster that is not Ready and has the taint `old`, after a policy is applied.
 fn taints(spec: &Value) -> String {
     let spec: ClusterTaintPolicySpec = serde_json::from_value(spec.clone()).expect("a spec");
     let steady: Conditions = [("Ready".to_owned(), "False".to_owned())].into();

@@ -1,5 +1,4 @@
-//! What users of other systems met with where workloads are placed, each with what is right. The numbers are those of issues
-//! of the reference.
+//! Regression tests for placement, most of them for problems that users reported in Karmada's issue tracker.
 
 use evenkeel_propagation::failover::Rules;
 use evenkeel_shared::{policy::PropagationSpec, validate, well_known};
@@ -8,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::failover::world::{GRACE, RULES, START, World};
 
-/// The paths of what is refused of a policy.
+/// Returns the paths of a policy's validation errors.
 fn refused(spec: &Value) -> Vec<String> {
     let mut spec = spec.clone();
     spec["resourceSelectors"] = json!([{"apiVersion": "apps/v1", "kind": "Deployment"}]);
@@ -34,8 +33,8 @@ fn replace(world: &mut World, spec: &Value) {
     world.dirty = true;
 }
 
-/// 5375: a cluster that was not Ready lost its copies though failover was off. 6925, 2096: it was on in one place of
-/// three, nothing moved, and nothing said why.
+/// With failover disabled, a cluster that is not Ready must keep its workloads (Karmada issue 5375), and the condition must say
+/// why nothing moves (issues 6925 and 2096).
 #[test]
 fn with_failover_off_silence_takes_nothing_away_and_the_condition_says_so() {
     let spec = json!({
@@ -54,7 +53,7 @@ fn with_failover_off_silence_takes_nothing_away_and_the_condition_says_so() {
     assert!(message.contains("--failover"), "{message}");
 }
 
-/// 7458: application failover was off in silence where dependencies did not go along.
+/// Karmada issue 7458: application failover must not be silently disabled when `propagateDeps` is false.
 #[test]
 fn application_failover_without_dependencies_is_refused() {
     let failover = json!({"application": {"decisionConditions": {"tolerationSeconds": 30}}});
@@ -64,7 +63,7 @@ fn application_failover_without_dependencies_is_refused() {
     assert_eq!(refused(&spec), Vec::<String>::new());
 }
 
-/// Regression: when a cluster joined a division, the others gave their replicas up while its own had not begun to run.
+/// When a cluster joins a divided placement, the others must not scale down before its replicas run.
 #[test]
 fn a_share_shrinks_only_as_far_as_replicas_run_elsewhere() {
     let asked = |world: &World| -> Vec<i64> {
@@ -83,7 +82,7 @@ fn a_share_shrinks_only_as_far_as_replicas_run_elsewhere() {
         replace(&mut world, &by_weight(&[1, 1, 1]));
         world.run(4 * START);
         let placed = world.shares();
-        assert_eq!(placed.iter().sum::<i32>(), 10, "the binding says where to");
+        assert_eq!(placed.iter().sum::<i32>(), 10, "the final shares");
         assert_eq!(asked(&world), [5, 5, i64::from(placed[2])]);
         if heals {
             world.members[2].broken_until = world.now;
@@ -96,7 +95,7 @@ fn a_share_shrinks_only_as_far_as_replicas_run_elsewhere() {
     }
 }
 
-/// 7109: fewer replicas were divided over clusters that were no candidates any more.
+/// Karmada issue 7109: a scale-down must not assign replicas to clusters that are not eligible any more.
 #[test]
 fn fewer_replicas_are_placed_among_candidates_only() {
     let among = |names: &[&str]| {
@@ -113,7 +112,7 @@ fn fewer_replicas_are_placed_among_candidates_only() {
     assert_eq!(world.shares().iter().sum::<i32>(), 4);
 }
 
-/// 6735, 6793: with one replica more in all, a cluster got one less.
+/// Karmada issues 6735 and 6793: adding a replica must not lower any cluster's share.
 #[test]
 fn more_replicas_lower_no_share() {
     let mut world = World::new(3, 1, &by_weight(&[6, 6, 2]));
@@ -135,7 +134,7 @@ fn more_replicas_lower_no_share() {
     }
 }
 
-/// 4220: what does not divide evenly went to the same cluster for every workload.
+/// Karmada issue 4220: the remainder of a division must not go to the same cluster for every workload.
 #[test]
 fn the_remainder_does_not_always_go_to_the_same_cluster() {
     let mut first = 0;
@@ -147,7 +146,7 @@ fn the_remainder_does_not_always_go_to_the_same_cluster() {
     assert!((4..=16).contains(&first), "{first} of 20");
 }
 
-/// 4617: an unset maxGroups fitted nothing. 3187: spreadByLabel was accepted, and always failed.
+/// An unset `maxGroups` (Karmada issue 4617) and `spreadByLabel` (issue 3187) are accepted, so they must be schedulable.
 #[test]
 fn what_is_accepted_of_groups_works() {
     let spread = |one: Value| json!({"placement": {"spreadConstraints": [one]}});
@@ -174,7 +173,7 @@ fn what_is_accepted_of_groups_works() {
     );
 }
 
-/// 1323: more replicas brought more groups than maxGroups. 3356: a field could be constrained twice.
+/// A scale-up must not exceed `maxGroups` (Karmada issue 1323), and a field must not be constrained twice (issue 3356).
 #[test]
 fn the_most_groups_are_the_most_whatever_the_replicas() {
     let one = json!({"spreadByField": "cluster", "minGroups": 1, "maxGroups": 2});
@@ -195,8 +194,8 @@ fn the_most_groups_are_the_most_whatever_the_replicas() {
     assert_ne!(refused(&spec), Vec::<String>::new());
 }
 
-/// 7154, 7237: where no cluster of a region had room, the scheduler divided by zero. 5241: neither a placement nor a copy,
-/// and no word of the cause.
+/// A region without capacity must not cause a division by zero (Karmada issues 7154 and 7237), and a workload that cannot be
+/// placed must show the cause (issue 5241).
 #[test]
 fn regions_without_room_are_no_end() {
     let spec = json!({"placement": {"spreadConstraints": [
@@ -211,12 +210,12 @@ fn regions_without_room_are_no_end() {
     let (applied, message) = world.condition("FullyApplied");
     assert_eq!(
         (applied.as_str(), message.as_str()),
-        ("False", "No cluster is chosen")
+        ("False", "Not scheduled to any cluster")
     );
 }
 
-/// 1189, 5206: nothing went back after a recovery, and nobody could ask for it. 5070, 5172, 7717: who asked was not taken
-/// back to the first affinity.
+/// Users must be able to move a workload back after a recovery (Karmada issues 1189 and 5206), and that rescheduling must start
+/// at the first affinity term (issues 5070, 5172 and 7717).
 #[test]
 fn what_moved_goes_back_when_it_is_asked_for_and_new_copies_come_first() {
     let spec = json!({"placement": {"clusterAffinities": [
@@ -240,8 +239,8 @@ fn what_moved_goes_back_when_it_is_asked_for_and_new_copies_come_first() {
     assert_eq!(world.copies(), ["m0"]);
 }
 
-/// A cluster that had a copy already was to take over another one's replicas: its copy of before was taken for the one that it
-/// was to have, and the old replicas went while the new ones were not there.
+/// When a cluster that already runs the workload takes over more replicas, its earlier healthy status must not end the eviction
+/// before the additional replicas run.
 #[test]
 fn replicas_that_are_taken_over_are_there_before_the_old_ones_go() {
     let spec = json!({"placement": {"topologySpreadConstraints": [

@@ -1,4 +1,4 @@
-//! What users of other systems met with, each with what is right. The numbers are those of issues of the reference.
+//! Regression tests for failover, several of them for problems that users reported in Karmada's issue tracker.
 
 use serde_json::json;
 
@@ -27,17 +27,17 @@ fn a_dead_cluster_is_left_and_the_others_keep_what_they_have() {
     world.run(60);
     assert_eq!(world.story(), ["Evicting m0", "Evicted m0"]);
     assert_eq!(world.serving(), 2);
-    // It comes back: its copy goes, and nothing else moves.
+    // When the cluster recovers, its old member object is deleted and nothing else moves.
     world.members[0].dead_until = world.now + 1;
     world.run(100);
     assert_eq!(world.copies(), ["m1", "m2"]);
 }
 
-/// 5803, 5782: a short outage left tasks on bindings after the recovery.
+/// Karmada issues 5803 and 5782: a short outage must not leave eviction tasks behind after the recovery.
 #[test]
 fn a_cluster_that_recovers_in_time_keeps_its_copy() {
     let mut world = World::new(4, 2, &two_of_many());
-    // Nothing comes up in the new place.
+    // The replacement never becomes healthy.
     world.members[2].broken_until = FOREVER;
     world.members[3].broken_until = FOREVER;
     world.members[0].cut_until = world.now + GRACE + 80;
@@ -49,7 +49,7 @@ fn a_cluster_that_recovers_in_time_keeps_its_copy() {
     assert_eq!(world.copies(), ["m0", "m1"]);
 }
 
-/// 5150, 7455: nothing else took the workload, and it was deleted all the same.
+/// Karmada issues 5150 and 7455: a workload must not be deleted if no other cluster can take it.
 #[test]
 fn where_nothing_fits_everything_stays() {
     let only = json!({"placement": {"clusterAffinity": {"clusterNames": ["m0"]}}});
@@ -63,7 +63,7 @@ fn where_nothing_fits_everything_stays() {
     let (scheduled, message) = world.scheduled();
     assert_eq!(scheduled, "False");
     assert!(
-        message.contains("It should leave m0") && message.contains("unreachable:NoExecute"),
+        message.contains("Eviction from m0") && message.contains("unreachable:NoExecute"),
         "{message}"
     );
     world.run(300);
@@ -71,7 +71,7 @@ fn where_nothing_fits_everything_stays() {
     assert_eq!(world.story(), Vec::<String>::new());
 }
 
-/// 7431: an application between Unhealthy and Unknown never was too long unhealthy.
+/// Karmada issue 7431: an application that alternates between Unhealthy and Unknown must still be evicted.
 #[test]
 fn what_is_not_known_stops_the_time_and_does_not_reset_it() {
     let mut spec = one_of_many();
@@ -81,13 +81,13 @@ fn what_is_not_known_stops_the_time_and_does_not_reset_it() {
     assert_eq!(world.placement(), ["m0"]);
     world.members[0].broken_until = FOREVER;
     world.run(100);
-    // Cut off: nobody knows, for longer than is tolerated.
+    // During the partition the health is Unknown for longer than the toleration.
     world.members[0].cut_until = world.now + 300;
     world.run(310);
     assert_eq!(
         world.placement(),
         ["m0"],
-        "what is not known is not counted"
+        "time with Unknown health does not count"
     );
     world.run(40);
     assert_eq!(world.placement(), ["m0"]);
@@ -95,7 +95,7 @@ fn what_is_not_known_stops_the_time_and_does_not_reset_it() {
     assert_eq!(
         world.placement(),
         ["m1"],
-        "what was counted before was not forgotten"
+        "the earlier unhealthy time still counts"
     );
 }
 
@@ -115,7 +115,7 @@ fn an_application_that_comes_up_for_a_moment_has_not_recovered_and_a_restart_for
     world.run(60);
     assert_eq!(world.story(), ["Evicting m0", "Evicted m0"]);
     assert_eq!(world.copies(), ["m1"]);
-    // One that stays up has.
+    // An application that stays healthy for a while has recovered.
     world.members[1].broken_until = world.now + 150;
     world.run(200);
     world.members[1].broken_until = world.now + 150;
@@ -123,12 +123,12 @@ fn an_application_that_comes_up_for_a_moment_has_not_recovered_and_a_restart_for
     assert_eq!(world.placement(), ["m1"]);
 }
 
-/// 3736: the old copy went before the new one was healthy.
+/// Karmada issue 3736: the old member object must stay until its replacement is healthy.
 #[test]
 fn the_old_copy_stays_until_the_new_one_is_healthy() {
     let mut world = World::new(4, 1, &one_of_many());
     world.members[1].broken_until = world.now + 400;
-    // A person empties the cluster; it is well otherwise.
+    // An operator drains the cluster, which is otherwise healthy.
     world.members[0]
         .taints
         .push(k8s_openapi::api::core::v1::Taint {
@@ -148,7 +148,7 @@ fn the_old_copy_stays_until_the_new_one_is_healthy() {
     assert_eq!(world.story(), ["Evicting m0", "Evicted m0"]);
 }
 
-/// An edit of the policy took the old copies away before there was another one that worked.
+/// A policy edit must not delete the old member object before its replacement is healthy.
 #[test]
 fn a_policy_that_names_another_cluster_brings_the_new_copy_first() {
     let only = |name: &str| json!({"placement": {"clusterAffinity": {"clusterNames": [name]}}});
@@ -164,7 +164,7 @@ fn a_policy_that_names_another_cluster_brings_the_new_copy_first() {
     assert_eq!(world.copies(), ["m0", "m1"]);
     world.run(30);
     assert_eq!(world.copies(), ["m1"]);
-    // Who changes his mind is not held to it.
+    // Reverting the edit cancels the move.
     world.members[2].broken_until = FOREVER;
     ask(&mut world, "m2");
     world.run(50);
@@ -177,7 +177,7 @@ fn a_policy_that_names_another_cluster_brings_the_new_copy_first() {
     assert_eq!(world.tasks(), Vec::<String>::new());
 }
 
-/// The old copy went when the cluster that takes over its replicas had not been asked for them yet.
+/// The old member object must not be deleted before the Work that takes over its replicas has been updated.
 #[test]
 fn replicas_that_move_to_a_standing_copy_run_there_first() {
     let among = |names: &[&str]| {
@@ -195,7 +195,7 @@ fn replicas_that_move_to_a_standing_copy_run_there_first() {
     assert_eq!(world.copies(), ["m1"]);
 }
 
-/// Where a policy wants never two at a time, an edit of it keeps to that, too.
+/// `purgeMode: Directly` also applies to moves that a policy edit causes.
 #[test]
 fn a_policy_that_purges_directly_has_the_old_copy_go_first_when_it_is_edited() {
     let only = |name: &str| {
@@ -213,7 +213,7 @@ fn a_policy_that_purges_directly_has_the_old_copy_go_first_when_it_is_edited() {
     assert_eq!(world.copies(), ["m1"]);
 }
 
-/// A control plane that lost its own network must not move the world.
+/// A control plane that loses its own network must not evict the whole fleet.
 #[test]
 fn when_too_many_are_silent_at_once_nothing_moves() {
     let mut world = World::new(6, 2, &two_of_many());
@@ -230,10 +230,10 @@ fn when_too_many_are_silent_at_once_nothing_moves() {
     );
     world.run(2000);
     assert_eq!(world.story(), Vec::<String>::new());
-    assert!(!world.scheduled().1.contains("leave"));
+    assert!(!world.scheduled().1.contains("Eviction"));
 }
 
-/// A policy that taints what is silent got around the brake: all that were cut off at once were emptied.
+/// A ClusterTaintPolicy that taints unreachable clusters must not bypass the unhealthy-fleet threshold.
 #[test]
 fn a_policy_of_taints_does_not_release_the_brake() {
     let mut world = World::new(6, 2, &two_of_many());
@@ -256,7 +256,7 @@ fn a_policy_of_taints_does_not_release_the_brake() {
     assert!(world.scheduled().1.contains("too many clusters"));
 }
 
-/// A toleration that is over let the next copy go where it would be driven away at once.
+/// A replacement must not go to a cluster whose toleration has expired, because it would be evicted at once.
 #[test]
 fn nothing_moves_to_where_it_could_not_stay() {
     let mut spec = one_of_many();
@@ -272,7 +272,7 @@ fn nothing_moves_to_where_it_could_not_stay() {
     assert_eq!(world.placement(), ["m2"]);
 }
 
-/// A cluster that every copy is in anyway is not left for nothing: back again, it would lose its copy and get it anew.
+/// A workload that runs in all clusters is not evicted. Nothing would be gained, and the recovered cluster would recreate it.
 #[test]
 fn what_is_everywhere_stays_everywhere() {
     let mut world = World::new(4, 1, &json!({"placement": {}}));
@@ -288,7 +288,7 @@ fn a_partition_that_heals_after_the_move_leaves_one_copy() {
     world.members[0].cut_until = world.now + 800;
     world.run(700);
     assert_eq!(world.story(), ["Evicting m0", "Evicted m0"]);
-    assert_eq!(world.copies(), ["m0", "m1"], "m0 cannot be told");
+    assert_eq!(world.copies(), ["m0", "m1"], "m0 is unreachable");
     world.run(110);
     assert_eq!(world.copies(), ["m1"]);
     assert_eq!(world.placement(), ["m1"]);
@@ -299,7 +299,7 @@ fn a_restart_lets_everybody_be_heard_before_anything_moves() {
     let mut world = World::new(4, 1, &one_of_many());
     world.members[0].cut_until = world.now + 2_000;
     world.run(GRACE + 30);
-    // Down for longer than is tolerated; meanwhile the partition heals.
+    // The control plane is down for longer than the toleration, and the partition heals just after it returns.
     world.down_until = world.now + 1000;
     world.members[0].cut_until = world.now + 1010;
     world.run(1200);
@@ -355,7 +355,7 @@ fn the_new_copy_is_told_of_the_old_ones_state() {
     assert_eq!((label("m0"), label("m1")), (json!(null), json!("3")));
 }
 
-/// Regression: where the old copy goes first, its state was forgotten before the new copy began.
+/// With `purgeMode: Directly`, the preserved state must outlive the old member object until the replacement starts.
 #[test]
 fn the_state_of_a_copy_that_goes_first_is_not_lost() {
     let mut spec = one_of_many();
@@ -381,7 +381,7 @@ fn the_state_of_a_copy_that_goes_first_is_not_lost() {
     world.run(2 * START);
     assert_eq!(world.story(), ["Evicting m0", "Purged m0"]);
 
-    // Nobody can take the old copy away: the new one begins when the time is over, and is told as well.
+    // If the old cluster is dead, the replacement starts after the grace period and gets the state too.
     let mut world = World::new(4, 3, &spec);
     world.members[0].dead_until = FOREVER;
     let evicted = GRACE + RULES.toleration.unsigned_abs() + 10;

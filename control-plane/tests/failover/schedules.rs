@@ -1,14 +1,14 @@
-//! Seeded schedules of deaths, partitions, restarts, late reports and flaps, and of edits of the policy and steps of the clock.
-//! The world checks all the time that
+//! Seeded fault schedules: cluster failures, partitions, restarts, late reports, flapping, policy edits and clock jumps.
+//! The simulation checks continuously that:
 //!
-//! 1. no workload loses its last healthy copy,
-//! 2. nothing in a member goes, and nothing stays there, without a Work that says so,
-//! 3. the replicas over the fleet are never more than the template's and those of copies that are on their way out,
-//! 4. a placement is never empty over one that runs;
+//! 1. no workload loses its last healthy member object,
+//! 2. a member object is never deleted or left behind without a Work that says so,
+//! 3. the fleet never has more replicas than the template's, plus those that are being evicted or handed over,
+//! 4. a running workload never gets an empty placement.
 //!
-//! and in the end, when all is quiet, everything runs where it is placed and nowhere else.
+//! After the faults end, the workload must run in exactly the clusters of its placement.
 //!
-//! `EVENKEEL_SCHEDULES` is how many; every one is named by its number, and can be run alone with `EVENKEEL_SCHEDULE`.
+//! `EVENKEEL_SCHEDULES` sets the number of schedules. `EVENKEEL_SCHEDULE` runs a single one by its number.
 
 use serde_json::{Value, json};
 
@@ -16,7 +16,7 @@ use crate::failover::world::{LATE, World};
 
 const SCHEDULES: u64 = 250;
 
-/// A generator that everybody can do again (splitmix64).
+/// A reproducible random number generator (splitmix64).
 struct Seeded(u64);
 
 impl Seeded {
@@ -36,7 +36,7 @@ impl Seeded {
         usize::try_from(self.below(bound as u64)).unwrap()
     }
 
-    /// Short, longer than the grace period, or long.
+    /// Returns a duration in seconds: short, around or above the heartbeat grace period, or long.
     fn lasts(&mut self) -> u64 {
         match self.below(3) {
             0 => 1 + self.below(30),
@@ -46,7 +46,7 @@ impl Seeded {
     }
 }
 
-/// Policies that differ in how replicas are placed, each with application failover or without.
+/// Returns a random policy, with or without application failover.
 fn policy(seeded: &mut Seeded) -> Value {
     let placement = match seeded.below(6) {
         0 => {
@@ -77,7 +77,7 @@ fn policy(seeded: &mut Seeded) -> Value {
     spec
 }
 
-/// Another placement for a policy that stands: some of the members by name, or another way to divide.
+/// Returns a random placement for a policy edit: some members by name, or another division strategy.
 fn edit(seeded: &mut Seeded, members: usize) -> Value {
     let mut placement = policy(seeded)["placement"].clone();
     if seeded.below(3) > 0 {
@@ -95,12 +95,12 @@ fn run(number: u64) {
     disturb(number, None, false);
 }
 
-/// The same for this policy, whatever the number says.
+/// Runs a schedule with the given policy instead of a random one.
 pub fn run_with(number: u64, spec: Option<&Value>) -> World {
     disturb(number, spec, false)
 }
 
-/// One schedule; with `edits` the policy and the clock change on the way, too.
+/// Runs one schedule. With `edits`, it also edits the policy and sets the clock.
 fn disturb(number: u64, spec: Option<&Value>, edits: bool) -> World {
     let mut seeded = Seeded(number);
     let members = 3 + seeded.at(4);
@@ -172,13 +172,13 @@ fn disturb(number: u64, spec: Option<&Value>, edits: bool) -> World {
     world
 }
 
-/// Placement chose another cluster just after a restart, when nobody had been heard yet: the only copy went.
+/// A placement change right after a restart, before any heartbeat has arrived, must not delete the only member object.
 #[test]
 fn a_restart_takes_away_no_copy_that_was_healthy() {
     run(1120);
 }
 
-/// The one schedule that is asked for, or many.
+/// Runs the schedule that `EVENKEEL_SCHEDULE` names, or else the configured number of schedules.
 fn each(run: impl Fn(u64)) {
     let number = |name: &str| {
         std::env::var(name)
@@ -206,13 +206,13 @@ fn whatever_policies_and_clocks_say_meanwhile() {
     });
 }
 
-/// The reports of one agent overtook each other when they became less late, and an old one stood for ever.
+/// An agent's reports must stay in order when their delay shrinks. Otherwise an old report would stay in effect forever.
 #[test]
 fn an_agents_reports_arrive_in_order() {
     run(505);
 }
 
-/// Just after a restart, an old report that a copy was Unhealthy stood for what it is by now.
+/// Right after a restart, an old Unhealthy report must not count as the current health.
 #[test]
 fn an_old_report_takes_away_no_copy_after_a_restart() {
     run(1390);

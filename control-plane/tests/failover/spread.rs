@@ -1,4 +1,4 @@
-//! The spread of what runs is kept over time: few replicas at a time, new ones first, and an end to it.
+//! Tests rebalancing: it moves few replicas at a time, starts the new ones first, and terminates.
 
 use evenkeel_propagation::failover::eviction::{Stage, What};
 use evenkeel_shared::well_known;
@@ -10,7 +10,7 @@ use crate::failover::{
     world::{GRACE, START, World},
 };
 
-/// The longest that one move takes, in seconds.
+/// The maximum duration of one move, in seconds.
 const MOVE: u64 = 40 + 4 * START;
 
 fn over_regions(rebalance: &str) -> Value {
@@ -19,7 +19,7 @@ fn over_regions(rebalance: &str) -> Value {
         {"maxSkew": 2, "topologyKey": "topology.evenkeel.io/cluster", "whenUnsatisfiable": "ScheduleAnyway"}]}})
 }
 
-/// Eight replicas that all left one of two regions, which was emptied and is open again.
+/// Returns a world with all eight replicas in one of two regions, after the other was drained and its taints were removed.
 fn lopsided(spec: &Value) -> World {
     let mut world = World::new(4, 8, spec);
     assert_eq!(world.regions(), [4, 4]);
@@ -61,14 +61,14 @@ fn replicas_go_back_to_a_region_that_recovered_and_then_rest() {
     let begun = told.iter().filter(|stage| **stage == Stage::Begun).count();
     let done = told.iter().filter(|stage| **stage == Stage::Done).count();
     assert!((3..=4).contains(&begun) && begun == done, "{told:?}");
-    // Each began and ended before the next.
+    // Each move ended before the next one started.
     assert!(
         told.chunks(2)
             .all(|pair| pair == [Stage::Begun, Stage::Done]),
         "{told:?}"
     );
     world.run(20 * MOVE);
-    assert_eq!(stages(&world), told, "it goes on moving");
+    assert_eq!(stages(&world), told, "rebalancing does not stop");
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn a_policy_or_the_operator_can_say_that_nothing_moves() {
 fn nothing_moves_while_too_many_clusters_are_silent() {
     let mut world = lopsided(&over_regions("OnViolation"));
     let before = stages(&world);
-    // The two that hold everything stay: the control plane cannot know why the others are silent.
+    // The two clusters with all replicas stay Ready. The control plane cannot know why the other two are unreachable.
     for at in [0, 2] {
         world.members[at].cut_until = world.now + 1000;
     }
@@ -130,12 +130,12 @@ fn a_clock_that_is_set_back_delays_nothing_for_long() {
     assert!((a - b).abs() <= 1, "{a} and {b}");
 }
 
-/// The first move has just begun.
+/// Returns a world in which the first move has just started.
 fn moving() -> World {
     let mut world = lopsided(&over_regions("OnViolation"));
     while !world.rebalances() {
         world.tick();
-        assert!(world.now < 10_000, "it never begins");
+        assert!(world.now < 10_000, "rebalancing never starts");
     }
     world
 }
@@ -162,7 +162,7 @@ fn a_change_of_the_template_calls_a_move_off() {
     world.come_to_rest();
 }
 
-/// The same world, and the same rules, for policies that spread. In the end the constraints are kept.
+/// Runs the fault schedules with a topology spread policy, whose constraints must be satisfied at the end.
 #[test]
 fn whatever_happens_the_spread_is_restored() {
     let spec = over_regions("OnViolation");

@@ -1,5 +1,5 @@
-//! A fleet in simulated time: members with agents that come and go, and a control plane that can be killed between any two
-//! writes. Its decisions are the real ones; what surrounds them is a model.
+//! A fleet in simulated time, with members that fail and a control plane that can be killed between any two writes. The planner
+//! is the real one. The store, the agents and the health monitor are models.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,11 +31,11 @@ use jiff::Timestamp;
 use k8s_openapi::{api::core::v1::Taint, apimachinery::pkg::apis::meta::v1::Time};
 use serde_json::{Value, json};
 
-/// Silent for so long, a cluster is Unknown; in seconds.
+/// The seconds without a heartbeat after which a cluster's Ready condition is Unknown.
 pub const GRACE: u64 = 40;
-/// A copy is healthy so long after it was applied.
+/// The seconds that a member object needs to become healthy after it is applied.
 pub const START: u64 = 15;
-/// The latest that a report arrives.
+/// The maximum delay of a report, in seconds.
 pub const LATE: u64 = 20;
 pub const RULES: Rules = Rules {
     enabled: true,
@@ -44,15 +44,15 @@ pub const RULES: Rules = Rules {
     rebalance: Some(40),
 };
 
-/// A label of every member, with one of two values.
+/// A label that every member has, with one of two values.
 pub const ROW: &str = "example.io/row";
 
-/// A copy in a member.
+/// The workload in one member cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Copy {
     replicas: i64,
     generation: i64,
-    /// From then on it is healthy.
+    /// The time from which the object is healthy.
     healthy_at: u64,
 }
 
@@ -61,13 +61,13 @@ struct Copy {
 pub struct Member {
     pub dead_until: u64,
     pub cut_until: u64,
-    /// The application fails there.
+    /// The application is unhealthy in this member until this time.
     pub broken_until: u64,
     copy: Option<Copy>,
-    /// When its copy was really healthy, last.
+    /// The last time at which the workload was really healthy, regardless of reports.
     healthy: Option<u64>,
     sent: Option<(Copy, bool)>,
-    // What the control plane knows.
+    // The control plane's view of the member.
     heard: u64,
     ready: bool,
     pub ready_since: u64,
@@ -90,18 +90,18 @@ pub struct World {
     pub works: BTreeMap<String, Work>,
     pub moves: Vec<Move>,
     pub rules: Rules,
-    /// Reports take so long to arrive.
+    /// The delay of the agents' reports, in seconds.
     pub late: u64,
-    /// The control plane is down until then.
+    /// The control plane is down until this time.
     pub down_until: u64,
-    /// Seconds by which the control plane's clock is off.
+    /// The offset of the control plane's clock, in seconds.
     pub skew: i64,
-    /// It dies after so many more writes.
+    /// The control plane is killed after this many more writes.
     pub dies_after: Option<u32>,
     started: u64,
     limiter: Limiter<u8>,
     look_again: Option<u64>,
-    /// Something marked the template.
+    /// Whether the template is in the work queue.
     pub dirty: bool,
     reports: Vec<(u64, usize, WorkStatus)>,
     placed: bool,
@@ -121,7 +121,7 @@ impl World {
         Self::with_uid("t-1", members, replicas, spec)
     }
 
-    /// `uid`: the template's.
+    /// Creates a world whose template has this UID.
     pub fn with_uid(uid: &str, members: usize, replicas: i64, spec: &Value) -> Self {
         let spec: PropagationSpec = serde_json::from_value(spec.clone()).unwrap();
         let mut world = Self {
@@ -171,7 +171,7 @@ impl World {
         }
     }
 
-    /// The template asks for another number of replicas.
+    /// Sets the template's replicas.
     pub fn scale(&mut self, replicas: i64) {
         let generation = self.template["metadata"]["generation"].as_i64().unwrap() + 1;
         self.template["metadata"]["generation"] = generation.into();
@@ -183,7 +183,7 @@ impl World {
         self.template["spec"]["replicas"].as_i64().unwrap()
     }
 
-    /// The clusters of the placement.
+    /// Returns the binding's target clusters.
     pub fn placement(&self) -> Vec<String> {
         let binding = self.binding.as_ref();
         binding.map_or_else(Vec::new, |binding| {
@@ -192,7 +192,7 @@ impl World {
         })
     }
 
-    /// The members that have a copy.
+    /// Returns the members that have the workload.
     pub fn copies(&self) -> Vec<String> {
         let members = self.members.iter().enumerate();
         members
@@ -218,7 +218,7 @@ impl World {
         self.condition("Scheduled")
     }
 
-    /// Status and message of a condition of the binding.
+    /// Returns the status and the message of one of the binding's conditions.
     pub fn condition(&self, type_: &str) -> (String, String) {
         let status = self.binding.as_ref().unwrap().status.as_ref().unwrap();
         let mut conditions = status.conditions.iter();
@@ -226,20 +226,20 @@ impl World {
         (condition.status.clone(), condition.message.clone())
     }
 
-    /// Replicas by cluster, as placed.
+    /// Returns the replicas that the binding assigns to each target cluster.
     pub fn shares(&self) -> Vec<i32> {
         let clusters = &self.binding.as_ref().unwrap().spec.clusters;
         clusters.iter().map(|target| target.replicas).collect()
     }
 
-    /// What happened to copies so far, in short.
+    /// Returns the reason and the cluster of each eviction event so far, except for held evictions.
     pub fn story(&self) -> Vec<String> {
         let told = self.moves.iter().filter(|moved| moved.what != What::Held);
         told.map(|moved| format!("{} {}", moved.what.word(), moved.cluster))
             .collect()
     }
 
-    /// Ends the run with all that happened in it.
+    /// Fails the test and prints the simulation's log.
     pub fn panic(&self, what: &str) -> ! {
         let log = self.log.join("\n  ");
         panic!("at {}s: {what}\n  {log}", self.now);
@@ -257,7 +257,7 @@ impl World {
         self.now += 1;
         let now = self.now;
         for member in &mut self.members {
-            // What ran on a machine that died starts anew with it.
+            // The pods of a failed member restart when it recovers.
             if now == member.dead_until
                 && let Some(copy) = &mut member.copy
             {
@@ -287,7 +287,7 @@ impl World {
         self.check();
     }
 
-    /// One look of an agent at its Works.
+    /// Runs one sync of a member's agent.
     fn agent(&mut self, at: usize) {
         let now = self.now;
         let up = self.up();
@@ -300,7 +300,7 @@ impl World {
             match self.works.get(&name(at)) {
                 None => {
                     if member.copy.is_some() {
-                        self.panic(&format!("nothing says what the copy in m{at} is"));
+                        self.panic(&format!("the object in m{at} has no Work"));
                     }
                     member.sent = None;
                 }
@@ -310,7 +310,7 @@ impl World {
                     self.works.remove(&name(at));
                     self.dirty = true;
                     self.reports.retain(|report| report.1 != at);
-                    self.note(format!("m{at} removes its copy"));
+                    self.note(format!("m{at} deletes its object"));
                     return;
                 }
                 Some(work) => {
@@ -350,7 +350,7 @@ impl World {
                     "resourceTemplateGeneration": copy.generation}}],
         }))
         .unwrap();
-        // What an agent sends arrives in its order, however late each of it is.
+        // An agent's reports arrive in order, whatever their delay.
         let before = self.reports.iter().filter(|report| report.1 == at);
         let before = before.map(|report| report.0).max().unwrap_or(0);
         self.reports.push((before.max(now + self.late), at, status));
@@ -414,7 +414,7 @@ impl World {
             .collect()
     }
 
-    /// The turns of the template, if something marks it or its time has come.
+    /// Reconciles the template until it converges, if it is enqueued or its requeue time has come.
     fn decide(&mut self) {
         let due = self.look_again.is_some_and(|at| self.now >= at);
         if !self.dirty && !due {
@@ -432,7 +432,7 @@ impl World {
                 return;
             }
         }
-        self.panic("it never comes to rest");
+        self.panic("the planner does not converge");
     }
 
     fn returned(&self, settling: u64) -> Returned {
@@ -451,7 +451,7 @@ impl World {
         }
     }
 
-    /// How many writes were made; `None`: it died.
+    /// Runs one reconcile. Returns the number of writes, or `None` if the control plane was killed.
     fn turn(&mut self, fleet: &[Arc<ClusterView>]) -> Option<usize> {
         let ready = self.members.iter().filter(|member| member.ready).count();
         let settling = (self.started + GRACE).saturating_sub(self.now);
@@ -544,7 +544,7 @@ impl World {
             Action::UpdateBindingStatus(binding) => {
                 self.binding.as_mut().unwrap().status = binding.status;
             }
-            Action::DeleteBinding => self.panic("the binding of a claimed template goes"),
+            Action::DeleteBinding => self.panic("a claimed template lost its binding"),
             Action::CreateWork { cluster, work } => {
                 assert!(self.works.insert(cluster, work).is_none());
             }
@@ -557,13 +557,13 @@ impl World {
         }
     }
 
-    /// No healthy copy goes unless another one was healthy a moment ago: as long ago, at most, as it takes to hear of its
-    /// end.
+    /// Deletes a Work. A healthy member object may be deleted only if another one was healthy recently, which means within the
+    /// time that the control plane needs to learn of a failure.
     fn delete(&mut self, cluster: &str) {
         let gone = index(cluster);
         let failover = self.claim.spec.failover.as_ref();
         let cluster_failover = failover.and_then(|failover| failover.cluster.as_ref());
-        // Asked for so: never two at a time.
+        // `purgeMode: Directly` asks for the old object to be deleted first.
         let directly = cluster_failover
             .is_some_and(|failover| failover.purge_mode == Some(PurgeMode::Directly));
         if !directly && self.members[gone].serves(self.now) {
@@ -576,16 +576,16 @@ impl World {
                 stays && member.healthy.is_some_and(recent)
             });
             if !kept {
-                self.panic(&format!("{cluster} loses the last healthy copy"));
+                self.panic(&format!("{cluster} loses the last healthy object"));
             }
         }
         let wall = self.wall();
         let work = self.works.get_mut(cluster).unwrap();
         work.metadata.deletion_timestamp = Some(Time(wall));
-        self.note(format!("the copy in {cluster} is to go"));
+        self.note(format!("the Work in {cluster} is deleted"));
     }
 
-    /// What holds at all times.
+    /// Checks the invariants that must hold at all times.
     fn check(&mut self) {
         let Some(binding) = &self.binding else {
             return;
@@ -599,7 +599,7 @@ impl World {
         let leaving = self.tasks();
         for name in &leaving {
             if names.contains(name) {
-                self.panic(&format!("{name} is both chosen and left"));
+                self.panic(&format!("{name} is both a target and being evicted from"));
             }
         }
         if !self.up() || self.divided().is_none() {
@@ -632,7 +632,7 @@ impl World {
         }
     }
 
-    /// Whether replicas are on the move for the sake of their spread.
+    /// Returns whether a rebalancing move is in progress.
     pub fn rebalances(&self) -> bool {
         let notes = self
             .binding
@@ -642,7 +642,7 @@ impl World {
         note.is_some_and(|note| note.contains("\"moving\""))
     }
 
-    /// Replicas by region, as placed.
+    /// Returns the replicas that the binding assigns to each region.
     pub fn regions(&self) -> [i32; 2] {
         let clusters = self.binding.as_ref().unwrap().spec.clusters.iter();
         clusters.fold([0, 0], |mut sums, target| {
@@ -651,19 +651,19 @@ impl World {
         })
     }
 
-    /// Whether the replicas are divided, and not copied.
+    /// Returns `Some` if the replicas are divided rather than duplicated.
     fn divided(&self) -> Option<()> {
         let placement = &self.claim.spec.placement;
         let divides = placement.replica_scheduling.is_some();
         (divides || !placement.topology_spread_constraints.is_empty()).then_some(())
     }
 
-    /// Nothing is disturbed any more: in the end everything is where it should be, and nowhere else.
+    /// Runs without faults until the fleet converges, and checks that the workload runs exactly where it is placed.
     pub fn come_to_rest(&mut self) {
         self.dies_after = None;
         self.late = 0;
         self.run(2 * GRACE + u64::try_from(RULES.timeout + RULES.toleration).unwrap() + 300);
-        // What was violated for all that time is put right, few replicas at a time.
+        // Rebalancing repairs a violated spread a few replicas at a time.
         for _ in 0..self.replicas() {
             if self.rebalances() {
                 self.run(2 * START);
@@ -671,10 +671,10 @@ impl World {
             self.run(2 * START + RULES.rebalance.unwrap().unsigned_abs());
         }
         if self.rebalances() {
-            self.panic("replicas move for ever");
+            self.panic("rebalancing never ends");
         }
         if !self.tasks().is_empty() {
-            self.panic("a task is left");
+            self.panic("an eviction task remains");
         }
         let placement = self.placement();
         if self.copies() != placement {
@@ -701,7 +701,7 @@ impl World {
         let timers =
             notes.is_some_and(|notes| notes.contains_key("failover.evenkeel.io/unhealthy"));
         if timers {
-            self.panic("a timer is left");
+            self.panic("an application failover timer remains");
         }
     }
 }

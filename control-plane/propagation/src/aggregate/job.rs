@@ -1,4 +1,4 @@
-//! Jobs, which end, and CronJobs, which make them.
+//! Status aggregation for Jobs and CronJobs.
 
 use evenkeel_shared::binding::AggregatedStatusItem;
 use jiff::Timestamp;
@@ -6,13 +6,13 @@ use serde_json::{Map, Value, json};
 
 use super::{condition_of, is_true, number};
 
-/// How a Job has ended, if it has: as the first of its conditions says that speaks of it.
+/// Returns the type of a Job's final condition, or `None` if the Job has not finished.
 fn end(status: &Value) -> Option<&str> {
     evenkeel_shared::job::final_condition(status)?["type"].as_str()
 }
 
-/// A Job is complete when all its copies are, and failed when one is; then it is left alone. It has begun when all of them
-/// have, with the first, and is done with the last.
+/// Aggregates a Job, which is complete when all member Jobs are and failed when one is. A finished Job is never updated.
+/// Once all members report them, `startTime` is the earliest start and `completionTime` the latest completion.
 pub(super) fn job(
     template: &Value,
     items: &[AggregatedStatusItem],
@@ -40,7 +40,7 @@ pub(super) fn job(
         let mut statuses = items.iter().map(|item| item.status.as_ref());
         !items.is_empty() && statuses.all(|status| status.is_some_and(holds))
     };
-    // Times of one form: the lesser text is the earlier.
+    // The timestamps share one format, so they sort as strings.
     let times = |field: &str| -> Vec<&str> {
         let times = reported().map(|(_, status)| status[field].as_str());
         let times: Option<Vec<_>> = times.collect();
@@ -98,7 +98,7 @@ pub(super) fn job(
     Some(status)
 }
 
-/// The Jobs that run, and the latest times.
+/// Aggregates a CronJob: the active Jobs of all members, and the latest schedule and success times.
 pub(super) fn cron_job(items: &[AggregatedStatusItem]) -> Map<String, Value> {
     let reported = || items.iter().filter_map(|item| item.status.as_ref());
     let mut status = Map::new();
@@ -111,7 +111,7 @@ pub(super) fn cron_job(items: &[AggregatedStatusItem]) -> Map<String, Value> {
         status.insert("active".to_owned(), active.into());
     }
     for field in ["lastScheduleTime", "lastSuccessfulTime"] {
-        // Times of one form: the greatest text is the latest.
+        // The timestamps share one format, so they sort as strings.
         if let Some(latest) = reported().filter_map(|status| status[field].as_str()).max() {
             status.insert(field.to_owned(), latest.into());
         }

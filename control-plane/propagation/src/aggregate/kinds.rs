@@ -1,11 +1,11 @@
-//! Kinds whose status is not a sum: addresses, phases, pods.
+//! Status aggregation for Services, Ingresses, volumes, PodDisruptionBudgets, autoscalers and Pods.
 
 use evenkeel_shared::binding::AggregatedStatusItem;
 use serde_json::{Map, Value, json};
 
 use super::number;
 
-/// The status of these kinds; `None` for kinds without a rule, and where nothing is to be said.
+/// Returns the aggregated status, or `None` if the kind has no rule or there is nothing to aggregate.
 pub(super) fn of(
     kind: &str,
     template: &Value,
@@ -14,14 +14,14 @@ pub(super) fn of(
     let status = match kind {
         "Service" if template["spec"]["type"] != "LoadBalancer" => return None,
         "Service" | "Ingress" => json!({"loadBalancer": {"ingress": addresses(items)}}),
-        // One that reports nothing yet is taken to be pending.
+        // A volume without a reported status counts as Pending.
         "PersistentVolume" => phase(
             items,
             "Pending",
             &["Failed", "Pending", "Available", "Bound", "Released"],
         )
         .map_or_else(|| json!({}), |phase| json!({"phase": phase})),
-        // A claim is bound until one is not.
+        // A claim is Bound unless a member reports Lost or Pending.
         "PersistentVolumeClaim" => {
             let worst = phase(items, "Bound", &["Lost", "Pending"]);
             json!({"phase": worst.unwrap_or("Bound")})
@@ -39,7 +39,7 @@ fn reported(items: &[AggregatedStatusItem]) -> impl Iterator<Item = &Value> + Cl
     items.iter().filter_map(|item| item.status.as_ref())
 }
 
-/// All addresses of all members, each once: by host name, then those that have none by IP.
+/// Returns the distinct load balancer addresses of all members, sorted by host name. Those without one follow, sorted by IP.
 fn addresses(items: &[AggregatedStatusItem]) -> Vec<Value> {
     let mut addresses: Vec<Value> = reported(items)
         .filter_map(|status| status["loadBalancer"]["ingress"].as_array())
@@ -56,7 +56,7 @@ fn addresses(items: &[AggregatedStatusItem]) -> Vec<Value> {
     addresses
 }
 
-/// The first of these phases that a copy is in; one that reports nothing is in `unknown`.
+/// Returns the first phase of `order` that any member reports. A member without a status counts as phase `unknown`.
 fn phase<'a>(items: &[AggregatedStatusItem], unknown: &str, order: &[&'a str]) -> Option<&'a str> {
     let is_in = |wanted: &str| {
         items.iter().any(|item| match &item.status {
@@ -80,7 +80,7 @@ fn sums(items: &[AggregatedStatusItem], fields: &[&str]) -> Value {
         .into()
 }
 
-/// Numbers are summed, and disrupted pods are named with their cluster.
+/// Aggregates a PodDisruptionBudget: sums the counters, and prefixes each disrupted pod with its cluster.
 fn budget(items: &[AggregatedStatusItem]) -> Value {
     let mut status = sums(
         items,
@@ -106,7 +106,7 @@ fn budget(items: &[AggregatedStatusItem]) -> Value {
     status
 }
 
-/// The worst phase, and of the containers of all copies whether they are ready, and what they do.
+/// Aggregates a Pod: the worst phase, and the readiness and state of the containers in all members.
 fn pod(items: &[AggregatedStatusItem]) -> Value {
     let mut status = Map::new();
     let worst = phase(

@@ -1,9 +1,7 @@
-//! The status of a template from those of its copies.
+//! Status aggregation: computes the status of a resource template from the statuses of its member objects.
 //!
-//! - sums: workloads that are counted
-//! - [`job`]: Jobs and CronJobs
-//! - [`kinds`]: what has addresses, phases, or pods
-//! - [`rollout`]: what tells whether a new version has arrived everywhere
+//! This file sums the replica counters of workloads. [`rollout`] adds their conditions and revisions, `job` handles Jobs and
+//! CronJobs, and `kinds` handles the remaining kinds.
 
 mod job;
 mod kinds;
@@ -13,7 +11,7 @@ use evenkeel_shared::binding::AggregatedStatusItem;
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
-/// A status field that is summed over the members, and whether zero is written.
+/// A status field that is summed over the members, and whether it is written when the sum is zero.
 type Sum = (&'static str, bool);
 
 const DEPLOYMENT: &[Sum] = &[
@@ -45,8 +43,8 @@ const DAEMON_SET: &[Sum] = &[
     ("numberUnavailable", false),
 ];
 
-/// The status that a template gets from its copies', or `None` when it is right as it stands or the kind has no rule.
-/// Fields that are not aggregated stay as they are.
+/// Returns the aggregated status of a template, or `None` if its status is up to date or the kind has no rule.
+/// The summed workload kinds keep the fields that are not aggregated.
 pub fn aggregate(
     template: &Value,
     items: &[AggregatedStatusItem],
@@ -77,8 +75,8 @@ pub fn aggregate(
     (significant(&status) != significant(&standing)).then_some(Value::Object(status))
 }
 
-/// Sums the members' numbers. The generation counts as observed once every copy is of the template's generation and
-/// its member has acted on it; until then the old one stays.
+/// Sums the members' counters. `observedGeneration` advances only when every member object was rendered from the template's
+/// current generation and the member's controller has observed it.
 fn summed(template: &Value, items: &[AggregatedStatusItem], sums: &[Sum]) -> Map<String, Value> {
     let mut status = template
         .get("status")
@@ -114,7 +112,7 @@ fn number(value: &Value, field: &str) -> i64 {
     value[field].as_i64().unwrap_or_default()
 }
 
-/// The condition of this type, where it is True.
+/// Returns the condition of this type if its status is True.
 fn condition_of<'a>(status: &'a Value, type_: &str) -> Option<&'a Value> {
     status["conditions"]
         .as_array()?
@@ -126,7 +124,7 @@ fn is_true(status: &Value, type_: &str) -> bool {
     condition_of(status, type_).is_some()
 }
 
-/// A status without what says nothing, to compare by: zero, empty and absent are the same.
+/// Drops null, zero and empty-list fields, so that they compare equal to absent fields.
 fn significant(status: &Map<String, Value>) -> Map<String, Value> {
     status
         .iter()

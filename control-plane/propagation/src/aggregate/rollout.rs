@@ -1,4 +1,4 @@
-//! Whether a new version has arrived everywhere, in the words that `kubectl rollout status` and `kubectl wait` look for.
+//! Aggregates the conditions and revisions that `kubectl rollout status` and `kubectl wait` read.
 
 use evenkeel_shared::{binding::AggregatedStatusItem, condition::whole_second, work::Health};
 use jiff::Timestamp;
@@ -6,10 +6,10 @@ use serde_json::{Map, Value, json};
 
 use super::number;
 
-/// How many clusters a message names.
+/// The maximum number of clusters that a message names.
 const NAMED: usize = 3;
 
-/// Status and reason of a copy's condition.
+/// Returns the status and the reason of a member object's condition.
 fn said<'a>(item: &'a AggregatedStatusItem, type_: &str) -> Option<(&'a str, &'a str)> {
     let conditions = item.status.as_ref()?["conditions"].as_array()?;
     let condition = conditions
@@ -29,7 +29,7 @@ fn named(items: &[&AggregatedStatusItem]) -> String {
     }
 }
 
-/// One condition, as a Deployment has it: status, reason and message.
+/// The status, reason and message of a Deployment condition.
 type Verdict = (&'static str, &'static str, String);
 
 fn available(items: &[AggregatedStatusItem]) -> Verdict {
@@ -38,14 +38,14 @@ fn available(items: &[AggregatedStatusItem]) -> Verdict {
     };
     let missing: Vec<_> = items.iter().filter(lacks).collect();
     if missing.is_empty() {
-        let message = "Every copy has minimum availability.".to_owned();
+        let message = "Minimum availability in every cluster.".to_owned();
         return ("True", "MinimumReplicasAvailable", message);
     }
-    let message = format!("Not known to be available in {}.", named(&missing));
+    let message = format!("Availability is not confirmed in {}.", named(&missing));
     ("False", "MinimumReplicasUnavailable", message)
 }
 
-/// Whether a copy has made no progress for as long as it may.
+/// Returns whether a member object has exceeded its progress deadline.
 pub fn is_stuck(item: &AggregatedStatusItem) -> bool {
     said(item, "Progressing").is_some_and(|(status, _)| status == "False")
 }
@@ -53,7 +53,7 @@ pub fn is_stuck(item: &AggregatedStatusItem) -> bool {
 fn progressing(items: &[AggregatedStatusItem], generation: i64) -> Verdict {
     let stuck: Vec<_> = items.iter().filter(|item| is_stuck(item)).collect();
     if !stuck.is_empty() {
-        let message = format!("No progress in {}.", named(&stuck));
+        let message = format!("Rollout timed out in {}.", named(&stuck));
         return ("False", "ProgressDeadlineExceeded", message);
     }
     let is_done = |item: &&AggregatedStatusItem| {
@@ -69,11 +69,11 @@ fn progressing(items: &[AggregatedStatusItem], generation: i64) -> Verdict {
         let message = "The new version is available in every cluster.".to_owned();
         return ("True", "NewReplicaSetAvailable", message);
     }
-    let message = format!("Under way in {}.", named(&open));
+    let message = format!("Rollout is in progress in {}.", named(&open));
     ("True", "ReplicaSetUpdated", message)
 }
 
-/// A Deployment's conditions from those of its copies; as they stand where no copy reports any.
+/// Aggregates a Deployment's `Available` and `Progressing` conditions. Changes nothing until a member reports `Available`.
 pub fn conditions(
     status: &mut Map<String, Value>,
     metadata: &Value,
@@ -113,8 +113,8 @@ pub fn conditions(
     status.insert("conditions".to_owned(), all.into());
 }
 
-/// A StatefulSet's revisions: equal once every copy is well at its own newest one. Until then there is a newest one, and the
-/// current one is that of a copy that is behind, or none.
+/// Aggregates a StatefulSet's revisions. `currentRevision` equals `updateRevision` once every member object is healthy. Until
+/// then it is the older revision of some member, or absent.
 pub fn revisions(status: &mut Map<String, Value>, items: &[AggregatedStatusItem]) {
     let revision = |item: &AggregatedStatusItem, field: &str| {
         let text = item.status.as_ref()?[field].as_str()?;
@@ -176,12 +176,12 @@ mod tests {
                 ("True", "NewReplicaSetAvailable"),
             ),
             (
-                "one is of the version before",
+                "one has the previous generation",
                 vec![("a", copy(2, "True", done)), ("b", copy(1, "True", done))],
                 ("True", "ReplicaSetUpdated"),
             ),
             (
-                "one has not begun",
+                "one has no status",
                 vec![("a", copy(2, "True", done)), ("b", json!({}))],
                 ("False", "ReplicaSetUpdated"),
             ),
@@ -235,7 +235,7 @@ mod tests {
                 json!("one"),
             ),
             (
-                "one begins",
+                "one starts its rollout",
                 vec![("a", copy(true, "two")), ("b", copy(false, "two"))],
                 json!(null),
             ),

@@ -1,8 +1,8 @@
-//! Applications that fail where they are: for how long a copy was unhealthy, and when that is too long.
+//! Application failover: tracks how long a workload is unhealthy in each cluster, and evicts it when its toleration ends.
 //!
-//! The time is kept on the binding, so that a restart of the control plane neither forgets nor adds any. It goes on while
-//! the copy is Unhealthy, stands still while nobody knows, and is forgotten when the copy was Healthy for long enough:
-//! an application that comes up for a moment between two crashes has not recovered.
+//! The timers are stored on the binding, so a restart of the control plane neither resets nor advances them. A timer runs while
+//! the workload is Unhealthy, pauses while its health is Unknown, and is reset only after the workload has stayed Healthy for a
+//! while. An application that comes up briefly between two crashes has not recovered.
 
 use std::collections::BTreeMap;
 
@@ -21,34 +21,34 @@ use super::{
     taint_eviction::{Due, Dues},
 };
 
-/// On a binding: the timers, as JSON, by cluster.
+/// On a binding: the [`Timers`] as JSON.
 pub const TIMERS_ANNOTATION: &str = "failover.evenkeel.io/unhealthy";
-/// For so long a copy has to be Healthy before its unhealthy time is forgotten, in seconds; or for as long as it may be
-/// unhealthy, if that is less.
+/// How long a workload has to stay Healthy before its timer is reset. If the policy's `tolerationSeconds` is shorter, that
+/// applies instead.
 const RECOVERED: i64 = 30;
-/// How long a copy may be unhealthy where the policy does not say, in seconds.
+/// The default of `decisionConditions.tolerationSeconds`.
 const TOLERATED: i32 = 300;
 
-/// One copy that is, or was, unhealthy.
+/// The timer of a workload that is, or recently was, unhealthy in one cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Timer {
-    /// How it is since `since`.
+    /// The health that the workload has had from `since` on.
     pub health: Health,
     pub since: Timestamp,
-    /// The time that it was Unhealthy before that.
+    /// The time for which the workload was Unhealthy before `since`.
     pub unhealthy_seconds: i64,
 }
 
 impl Timer {
     fn lasts(&self, now: Timestamp) -> i64 {
-        // A clock that was set back takes nothing away.
+        // The result is never negative, even if the clock was set back.
         now.as_second()
             .saturating_sub(self.since.as_second())
             .max(0)
     }
 
-    /// The time that it was Unhealthy, up to now.
+    /// Returns the total number of seconds for which the workload has been Unhealthy.
     fn unhealthy(&self, now: Timestamp) -> i64 {
         let running = if self.health == Health::Unhealthy {
             self.lasts(now)
@@ -62,7 +62,7 @@ impl Timer {
 /// The timers of a binding, by cluster.
 pub type Timers = BTreeMap<String, Timer>;
 
-/// What a binding says; nothing, if that cannot be read.
+/// Reads the timers from a binding. A missing or malformed annotation yields none.
 pub fn read(binding: &ResourceBinding) -> Timers {
     let notes = binding.metadata.annotations.as_ref();
     notes
@@ -71,7 +71,7 @@ pub fn read(binding: &ResourceBinding) -> Timers {
         .unwrap_or_default()
 }
 
-/// Notes the timers on a binding.
+/// Stores the timers on a binding.
 pub fn write(binding: &mut ResourceBinding, timers: &Timers) {
     let text = serde_json::to_string(timers).ok();
     let text = text.filter(|_| !timers.is_empty());
@@ -84,7 +84,7 @@ pub fn write(binding: &mut ResourceBinding, timers: &Timers) {
         None => {
             if let Some(all) = notes {
                 all.remove(TIMERS_ANNOTATION);
-                // Nothing is written as nothing, and is read back so.
+                // The store drops an empty map, and the binding must equal what is read back.
                 if all.is_empty() {
                     *notes = None;
                 }
@@ -93,14 +93,14 @@ pub fn write(binding: &mut ResourceBinding, timers: &Timers) {
     }
 }
 
-/// The timers after a look at the copies.
+/// Returns the timers, updated with the health that each cluster reports.
 pub fn observe(timers: &Timers, spec: &ResourceBindingSpec, scene: Scene<'_>) -> Timers {
     let Some(rules) = rules(spec) else {
         return Timers::new();
     };
     let enough = RECOVERED.min(tolerated(rules));
     let mut after = Timers::new();
-    // Those that are being left for it are looked at too: until they have recovered.
+    // A cluster with an application failover task keeps its timer until the workload recovers there.
     let leaving = spec
         .graceful_eviction_tasks
         .iter()
@@ -140,7 +140,7 @@ pub fn observe(timers: &Timers, spec: &ResourceBindingSpec, scene: Scene<'_>) ->
     after
 }
 
-/// The copies that were unhealthy for too long.
+/// Returns the evictions from the clusters in which the workload has been unhealthy for too long.
 pub fn due(timers: &Timers, spec: &ResourceBindingSpec, scene: Scene<'_>) -> Dues {
     let mut dues = Dues::default();
     let Some(rules) = rules(spec) else {
@@ -157,7 +157,7 @@ pub fn due(timers: &Timers, spec: &ResourceBindingSpec, scene: Scene<'_>) -> Due
                 dues.now.push(Due {
                     cluster: cluster.clone(),
                     reason: APPLICATION_REASON,
-                    message: format!("unhealthy for {unhealthy}s, and {tolerated}s are tolerated"),
+                    message: format!("unhealthy for {unhealthy}s (toleration: {tolerated}s)"),
                     producer: APPLICATION_PRODUCER,
                     purge,
                     grace: rules.grace_period_seconds,

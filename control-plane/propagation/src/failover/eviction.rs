@@ -1,4 +1,4 @@
-//! What happens to the workload in each cluster during a failover: evictions that begin, end, are cancelled or are held.
+//! The lifecycle of a binding's evictions: they start, end, are cancelled, or are held because they cannot start.
 
 use std::collections::BTreeMap;
 
@@ -15,23 +15,23 @@ use super::{
     taint_eviction::{Due, purge_mode},
 };
 
-/// What happened to a copy.
+/// A change in the state of an eviction or of a rebalancing move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum What {
-    /// It is to leave.
+    /// The eviction started.
     Begun,
-    /// It has left, or may.
+    /// The eviction task ended.
     Ended(End),
-    /// It stays after all.
+    /// The eviction was cancelled, and the workload stays in the cluster.
     CalledOff,
-    /// It should leave, and nothing takes its place.
+    /// The eviction is due but cannot start, for example because no other cluster can take the replicas.
     Held,
-    /// Some of its replicas move, for the sake of the spread.
+    /// Some replicas move to satisfy topology spread constraints.
     Rebalance(Stage),
 }
 
 impl What {
-    /// In a word, as metrics and events have it.
+    /// Returns the Event reason, which is also the `outcome` label of the failover metric.
     pub fn word(self) -> &'static str {
         match self {
             Self::Begun => "Evicting",
@@ -50,44 +50,44 @@ impl What {
     }
 }
 
-/// How far replicas that move for the spread have got.
+/// The stage of a rebalancing move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// Others are added first.
+    /// The target clusters get their additional replicas.
     Begun,
-    /// Those that were to go may.
+    /// The new replicas are healthy, and the source clusters scale down.
     Done,
-    /// They stay, and what was added goes.
+    /// The source clusters keep their replicas, and the new ones are removed.
     CalledOff,
-    /// They should move, and there is no better place.
+    /// The constraints are violated, but no move improves the spread.
     Held,
 }
 
-/// One of these things, for people and for counting.
+/// A [`Transition`] in one cluster, to be recorded as an Event and counted in a metric.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Move {
     pub cluster: String,
     pub what: What,
-    /// In CamelCase: why it was to leave.
+    /// The cause of the eviction, in CamelCase.
     pub reason: String,
     pub message: String,
 }
 
-/// What was decided.
+/// A scheduling decision after evictions and rebalancing were applied to it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Moved {
     pub decision: Decision,
     pub moves: Vec<Move>,
-    /// In how many seconds to look again.
+    /// The seconds after which to reconcile again.
     pub next: Option<i64>,
-    /// How many evictions begin with it.
+    /// The number of evictions and rebalancing moves that start with this decision.
     pub begun: usize,
-    /// Whether evictions were kept back by the gate.
+    /// Whether the eviction gate held something back.
     pub gated: bool,
 }
 
-/// In how many seconds what is on the move may be over, whatever is heard until then: a task's time ends, or what a cluster
-/// reported can be believed.
+/// Returns the seconds until an eviction may progress without any watch event: a task's grace period ends, or the reports of
+/// a cluster that recently became Ready start to count.
 pub(crate) fn again(spec: &ResourceBindingSpec, scene: Scene<'_>, rules: Rules) -> Option<i64> {
     let waits = !spec.graceful_eviction_tasks.is_empty() || spec.failover.is_some();
     let tasks = spec.graceful_eviction_tasks.iter();
@@ -101,7 +101,7 @@ pub(crate) fn again(spec: &ResourceBindingSpec, scene: Scene<'_>, rules: Rules) 
         .min()
 }
 
-/// Where nothing is to begin: what is on the move goes on to its end.
+/// Lets running evictions finish and starts none. It is used for bindings that are not scheduled again.
 pub fn finish(
     binding: &mut ResourceBinding,
     decision: Decision,
@@ -115,7 +115,7 @@ pub fn finish(
     moved
 }
 
-/// Drops the tasks that are over.
+/// Removes the eviction tasks that have ended, and returns an event for each.
 pub(crate) fn ended(binding: &mut ResourceBinding, scene: Scene<'_>, rules: Rules) -> Vec<Move> {
     let over = graceful_eviction::settle(&mut binding.spec, scene, rules).into_iter();
     over.map(|(task, end)| Move {
@@ -128,7 +128,7 @@ pub(crate) fn ended(binding: &mut ResourceBinding, scene: Scene<'_>, rules: Rule
 }
 
 impl Moved {
-    /// A decision, and nothing that moves.
+    /// Wraps a decision that involves no evictions.
     pub fn still(decision: Decision) -> Self {
         Self {
             decision,
@@ -139,12 +139,12 @@ impl Moved {
         }
     }
 
-    /// Another look is due after so many seconds at the latest.
+    /// Requests another reconcile after at most `seconds`.
     pub(crate) fn after(&mut self, seconds: i64) {
         self.next = Some(self.next.map_or(seconds, |next| next.min(seconds)));
     }
 
-    /// A copy that placement left by itself, and chooses again, was not to go.
+    /// Cancels the evictions that a placement change started, for the clusters that the decision chooses again.
     pub(crate) fn stay_after_all(&mut self, binding: &mut ResourceBinding) {
         let clusters = &self.decision.clusters;
         let is_back = |task: &GracefulEvictionTask| {
@@ -164,12 +164,12 @@ impl Moved {
         }
     }
 
-    /// Keeps the copies that the decision leaves until what takes their place is well, whoever asked for it: the fleet or
-    /// an edit of the policy. Where nothing takes their place they go at once, if another copy is well.
+    /// Starts a graceful eviction from each cluster that the decision drops after a fleet or policy change. If no cluster
+    /// gains replicas and the workload is healthy in a remaining one, the dropped clusters get no task and lose it at once.
     ///
-    /// It does not matter how the old copy is doing: what is known of that may be out of date, and then it was the last one.
+    /// The health of the old member object is ignored: its report may be out of date, and it may be the last healthy one.
     ///
-    /// A policy that purges directly wants it the other way round: the old copy goes first, and new ones wait for that.
+    /// With `purgeMode: Directly` the order is reversed: the old member object is deleted first, and new ones wait for that.
     pub(crate) fn new_before_old(&mut self, binding: &mut ResourceBinding, scene: Scene<'_>) {
         let before = &binding.spec.clusters;
         let clusters = &self.decision.clusters;
@@ -196,7 +196,7 @@ impl Moved {
             .collect();
         for cluster in left {
             let message = if directly {
-                "the placement changed, and the policy lets no new copy begin before"
+                "the placement changed, and purgeMode Directly deletes the old object first"
             } else {
                 "the placement changed"
             };

@@ -1,4 +1,4 @@
-//! Graceful eviction tasks: how they begin, end and are called off.
+//! Starts, ends and cancels the `gracefulEvictionTasks` of a binding.
 
 use evenkeel_shared::{
     binding::{GracefulEvictionTask, ResourceBindingSpec, TargetCluster},
@@ -13,25 +13,25 @@ use super::{
     taint_eviction::Due,
 };
 
-/// The longest message of a task, in characters.
+/// The maximum length of a task's message.
 const LONGEST_MESSAGE: usize = 1024;
 
-/// Why a task is over.
+/// The reason for which an eviction task ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// Every copy of the placement is well.
+    /// The workload is healthy and up to date in every target cluster.
     Replaced,
-    /// Its time is over, and a copy elsewhere is well.
+    /// The grace period expired, and the workload is healthy in at least one target cluster.
     TimedOut,
-    /// The old copy was taken away first, as asked for, and is gone; or its time is over.
+    /// With `purgeMode: Directly`, the old Work is gone or the grace period expired.
     Purged,
-    /// Somebody let go of what was to be kept.
+    /// A user set `suppressDeletion` to false.
     Released,
-    /// The cluster is gone.
+    /// The cluster was deleted or is terminating.
     ClusterGone,
 }
 
-/// Takes a cluster out of a placement, and notes that its copy is to follow.
+/// Removes a cluster from the binding's targets, and adds an eviction task for it.
 pub fn begin(spec: &mut ResourceBindingSpec, due: &Due, scene: Scene<'_>) {
     let before = spec.clusters.iter().map(|target| target.name.clone());
     let before = before.collect();
@@ -57,7 +57,7 @@ pub fn begin(spec: &mut ResourceBindingSpec, due: &Due, scene: Scene<'_>) {
     });
 }
 
-/// The seconds that are left of a task's time; at most zero when it is over.
+/// Returns the seconds that remain of a task's grace period. The result is not positive once it has expired.
 fn left(task: &GracefulEvictionTask, scene: Scene<'_>, rules: Rules) -> i64 {
     let whole = task.grace_period_seconds.map_or(rules.timeout, i64::from);
     let Some(begun) = &task.creation_timestamp else {
@@ -71,7 +71,7 @@ fn names(spec: &ResourceBindingSpec) -> impl Iterator<Item = &str> {
     spec.clusters.iter().map(|target| target.name.as_str())
 }
 
-/// Whether a task is over, and why.
+/// Returns why a task has ended, or `None` if it has not.
 fn ended(
     task: &GracefulEvictionTask,
     spec: &ResourceBindingSpec,
@@ -88,7 +88,7 @@ fn ended(
     if task.suppress_deletion == Some(true) || task.creation_timestamp.is_none() {
         return None;
     }
-    // Written by hand, and not acted on yet: nothing has taken its place.
+    // A user wrote the task, and the scheduler has not replaced the cluster yet.
     if names(spec).any(|name| name == from) {
         return None;
     }
@@ -98,7 +98,7 @@ fn ended(
         let is_over = if task.preserved_label_state.is_empty() {
             gone || !in_time
         } else {
-            // The new copy has yet to begin, and is told of the state for as long as the task is there.
+            // The task supplies the preserved state labels, so it has to last until the replacement is healthy.
             !spec.clusters.is_empty() && names(spec).all(|name| scene.is_well(name))
         };
         return is_over.then_some(End::Purged);
@@ -115,8 +115,8 @@ fn ended(
     (!in_time).then_some(End::TimedOut)
 }
 
-/// Drops the tasks that are over, and gives them with the reason. One without a time gets it; one from the future, too: the
-/// clock was set back.
+/// Removes the tasks that have ended, and returns each with its reason. A remaining task gets the current time if its
+/// `creationTimestamp` is missing, or is in the future because the clock was set back.
 pub fn settle(
     spec: &mut ResourceBindingSpec,
     scene: Scene<'_>,
@@ -137,8 +137,8 @@ pub fn settle(
     over
 }
 
-/// The clusters whose tasks can be called off: what drove the copy away is over, and the copy is alive; or nothing was
-/// better elsewhere in all the time that there was. `timers`: of applications that have not recovered. Tasks that others wrote are theirs.
+/// Returns the Ready clusters whose eviction can be cancelled: its cause is gone, and the workload is healthy there or the grace
+/// period has expired. `timers` holds the applications that have not recovered. Tasks of other producers are never cancelled.
 pub fn recovered(
     spec: &ResourceBindingSpec,
     scene: Scene<'_>,
@@ -169,7 +169,7 @@ pub fn recovered(
     tasks.map(|task| task.from_cluster.clone()).collect()
 }
 
-/// Puts a cluster back into the placement. What took its place goes again, unless other copies are on the move too.
+/// Cancels an eviction and restores the cluster as a target. Its replacements are dropped unless other evictions are running.
 pub fn call_off(spec: &mut ResourceBindingSpec, cluster: &str) {
     let tasks = &mut spec.graceful_eviction_tasks;
     let Some(place) = tasks.iter().position(|task| task.from_cluster == cluster) else {
@@ -190,7 +190,7 @@ pub fn call_off(spec: &mut ResourceBindingSpec, cluster: &str) {
     }
 }
 
-/// In how many seconds the first task's time is over.
+/// Returns the seconds until the next grace period expires.
 pub fn next(spec: &ResourceBindingSpec, scene: Scene<'_>, rules: Rules) -> Option<i64> {
     let tasks = spec.graceful_eviction_tasks.iter();
     tasks
@@ -200,7 +200,7 @@ pub fn next(spec: &ResourceBindingSpec, scene: Scene<'_>, rules: Rules) -> Optio
         .min()
 }
 
-/// The clusters whose copies stay for now although the placement has left them.
+/// Returns the clusters that are being evicted from and keep their Work until the task ends.
 pub fn keeping(spec: &ResourceBindingSpec) -> impl Iterator<Item = &str> {
     spec.graceful_eviction_tasks
         .iter()
@@ -208,7 +208,7 @@ pub fn keeping(spec: &ResourceBindingSpec) -> impl Iterator<Item = &str> {
         .map(|task| task.from_cluster.as_str())
 }
 
-/// Whether new copies have to wait until an old one is gone, or its time is over.
+/// Returns whether new Works have to wait until a directly purged Work is gone or its grace period expires.
 pub fn waits_for_purge(spec: &ResourceBindingSpec, scene: Scene<'_>, rules: Rules) -> bool {
     spec.graceful_eviction_tasks.iter().any(|task| {
         task.purge_mode == Some(PurgeMode::Directly)

@@ -1,7 +1,7 @@
-//! Replicas that move between copies that both stay: one gives up only as many as are available elsewhere in their place.
+//! Hands replicas over between clusters that both keep a workload. The source scales down only as replicas become available.
 //!
-//! The binding says what each is to have in the end. Until then the Work of one that is to have fewer asks for more, and says
-//! since when. Nothing else is remembered: how many a copy has is what its Work asks for.
+//! The binding has the final replica counts. Until the handover ends, the source's Work asks for more, and an annotation records
+//! since when. No other state is needed, because the Work holds the current count.
 
 use std::collections::BTreeMap;
 
@@ -15,26 +15,26 @@ use jiff::Timestamp;
 
 use super::{Rules, observed::Scene, taint_eviction::purge_mode};
 
-/// On a Work: since when it asks for more replicas than the binding gives its cluster.
+/// On a Work: the time since which it asks for more replicas than the binding assigns to its cluster.
 pub const ANNOTATION: &str = "placement.evenkeel.io/gives-up-since";
 
-/// Copies that have more replicas than the binding gives them.
+/// The clusters that temporarily run more replicas than the binding assigns to them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Held {
-    /// How many for now, and since when they have too many, by cluster.
+    /// The temporary replica count and the start of the handover, by cluster.
     pub copies: BTreeMap<String, (i32, Timestamp)>,
-    /// In how many seconds to look again.
+    /// The seconds after which to reconcile again.
     pub next: Option<i64>,
 }
 
-/// What copies keep for now of the replicas that the binding takes from them.
+/// Returns the replicas that clusters keep for now, although the binding scales them down.
 ///
-/// 1. Together they keep as many as the copies that keep or gain replicas lack, and none more than it has.
-/// 2. After the time that a copy is kept that is left as a whole, each has what the binding says.
-/// 3. Whole copies everywhere, Jobs, and policies that want the old ones to go first are not waited for.
+/// 1. Together they keep as many as are not yet available in the other target clusters. None keeps more than it has.
+/// 2. After the graceful eviction timeout, each gets the count of the binding.
+/// 3. Duplicated workloads, Jobs and policies with `purgeMode: Directly` have no handover.
 ///
-/// `overridden`: how many replicas a copy asks for where an override policy says another number than the binding. One that
-/// is to have fewer lacks none, and one that is to have more gives none up.
+/// `overridden` returns a cluster's replica count after override policies. Replicas that an override removes are not waited
+/// for, and replicas that an override adds are not handed over.
 pub fn held(
     spec: &ResourceBindingSpec,
     scene: Scene<'_>,
@@ -83,14 +83,14 @@ pub fn held(
         if left > 0 {
             held.next = Some(held.next.map_or(left, |next| next.min(left)));
         } else {
-            // The note stays until the copy has what it is given, so that it is not waited for again.
+            // The annotation stays until the handover is complete, so that the timeout does not start again.
             kept = 0;
         }
         let kept = i32::try_from(kept).unwrap_or(i32::MAX);
         let replicas = target.replicas.saturating_add(kept);
         held.copies.insert(target.name.clone(), (replicas, since));
     }
-    // What these report counts from then on, and nothing else may happen to look again for.
+    // No watch event marks the moment when the reports of these clusters start to count.
     let returned = others
         .iter()
         .filter_map(|one| scene.returned.left(&one.name));
@@ -103,7 +103,7 @@ fn since(work: &Work) -> Option<Timestamp> {
     notes.get(ANNOTATION)?.parse().ok()
 }
 
-/// Notes on a Work since when its copy has too many replicas; `None`: it has what it is given.
+/// Sets the start of a handover on a Work, or removes it if `since` is `None`.
 pub fn note(work: &mut Work, since: Option<Timestamp>) {
     let notes = work.metadata.annotations.get_or_insert_default();
     match since {

@@ -1,4 +1,4 @@
-//! How many evictions may begin, and when none may.
+//! The eviction rate limiter, and the unhealthy-fleet threshold that pauses evictions.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -6,20 +6,20 @@ use std::{
     time::Duration,
 };
 
-/// Below this share of clusters that are Ready, in percent, nothing is taken away from those that are not.
+/// If fewer clusters than this percentage are Ready, nothing is evicted from clusters that are not Ready.
 const ENOUGH: usize = 55;
 
-/// Whether so many clusters are not Ready at once that it is more likely the control plane that is cut off. One cluster
-/// alone never is too many.
+/// Returns whether so many clusters are not Ready that the control plane itself is probably cut off. A single cluster never
+/// reaches the threshold.
 pub fn brakes(ready: usize, all: usize) -> bool {
     all.saturating_sub(ready) >= 2 && ready * 100 < all * ENOUGH
 }
 
-/// Lets one begin after the other, in the order in which they asked. `K`: who asks.
+/// Admits one eviction per interval, first come, first served. `K` identifies the requester.
 #[derive(Debug)]
 pub struct Limiter<K> {
     spacing: Duration,
-    /// When the last one began.
+    /// When the last eviction was admitted.
     last: Option<Duration>,
     next: u64,
     places: HashMap<K, Place>,
@@ -29,17 +29,17 @@ pub struct Limiter<K> {
 #[derive(Clone, Copy, Debug)]
 struct Place {
     number: u64,
-    /// When it asked last.
+    /// When the requester last tried.
     asked: Duration,
 }
 
-/// One that waits is asked to come again after so long at the latest: others may have gone out of its way.
+/// The longest wait that is returned. Requesters further ahead may withdraw meanwhile.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// One at the head of the queue that does not come for so long loses its place.
+/// The head of the queue is dropped if it does not retry within this time.
 const FORGOTTEN: Duration = Duration::from_mins(1);
 
 impl<K: Clone + Eq + Hash> Limiter<K> {
-    /// One in every `spacing`.
+    /// Creates a limiter that admits one eviction per `interval`.
     pub fn new(spacing: Duration) -> Self {
         Self {
             spacing,
@@ -50,7 +50,7 @@ impl<K: Clone + Eq + Hash> Limiter<K> {
         }
     }
 
-    /// Whether one may begin now, by a clock that only goes forward; or else after how long to ask again.
+    /// Admits an eviction, or returns how long to wait before the next try. `now` comes from a monotonic clock.
     pub fn ask(&mut self, who: &K, now: Duration) -> Result<(), Duration> {
         while let Some((_, head)) = self.order.first_key_value()
             && self.places[head].asked + FORGOTTEN < now
@@ -62,7 +62,7 @@ impl<K: Clone + Eq + Hash> Limiter<K> {
             Some(place) => self.order.range(..place.number).count(),
             None => self.order.len(),
         };
-        // One behind others may go when they are so late that their turns and its own have come.
+        // A requester may pass those ahead of it once their intervals and its own have elapsed.
         let intervals = u32::try_from(before).unwrap_or(u32::MAX).saturating_add(1);
         let due = match self.last {
             Some(last) => last.saturating_add(self.spacing.saturating_mul(intervals)),
@@ -86,14 +86,14 @@ impl<K: Clone + Eq + Hash> Limiter<K> {
         Err(wait.min(PATIENCE))
     }
 
-    /// One that has nothing to begin any more waits no longer, and nobody waits for it.
+    /// Removes a requester that has nothing to evict from the queue, so that it delays no other.
     pub fn withdraw(&mut self, who: &K) {
         if let Some(place) = self.places.remove(who) {
             self.order.remove(&place.number);
         }
     }
 
-    /// Those that wait for their turn.
+    /// Returns the length of the queue.
     pub fn waiting(&self) -> usize {
         self.places.len()
     }
@@ -129,15 +129,15 @@ mod tests {
         assert_eq!(limiter.ask(&"a", s(10)), Ok(()));
         assert_eq!(limiter.ask(&"b", s(10)), Err(s(2)));
         assert_eq!(limiter.ask(&"c", s(11)), Err(s(3)));
-        assert_eq!(limiter.ask(&"b", s(11)), Err(s(1)), "it keeps its place");
-        assert_eq!(limiter.ask(&"c", s(13)), Err(s(1)), "it does not overtake");
+        assert_eq!(limiter.ask(&"b", s(11)), Err(s(1)), "b stays first");
+        assert_eq!(limiter.ask(&"c", s(13)), Err(s(1)), "c stays behind b");
         assert_eq!(limiter.ask(&"b", s(13)), Ok(()));
         assert_eq!(limiter.waiting(), 1);
         assert_eq!(limiter.ask(&"c", s(15)), Ok(()));
-        // A quiet time is not saved up.
+        // Idle time does not allow a burst.
         assert_eq!(limiter.ask(&"d", s(100)), Ok(()));
         assert_eq!(limiter.ask(&"e", s(100)), Err(s(2)));
-        // One that does not come holds up the next one for a turn, and is forgotten in the end.
+        // A requester that never retries delays the next by one interval, and is dropped eventually.
         assert_eq!(limiter.ask(&"f", s(101)), Err(s(3)));
         assert_eq!(limiter.ask(&"f", s(104)), Ok(()));
         assert_eq!(limiter.waiting(), 1);
@@ -145,7 +145,7 @@ mod tests {
         assert_eq!(limiter.waiting(), 0);
     }
 
-    /// Ten thousand templates of a cluster that came back kept the next one waiting for hours.
+    /// When a cluster recovers, its ten thousand queued templates must not delay the next eviction by hours.
     #[test]
     fn those_that_need_not_leave_any_more_keep_nobody_waiting() {
         let s = Duration::from_secs;
@@ -154,7 +154,7 @@ mod tests {
             assert_eq!(limiter.ask(&who, s(10)).is_ok(), who == 0);
         }
         let late = limiter.ask(&10_000, s(10));
-        assert_eq!(late, Err(PATIENCE), "it looks again in time");
+        assert_eq!(late, Err(PATIENCE), "the wait is capped");
         for who in 0..10_000 {
             limiter.withdraw(&who);
         }

@@ -1,30 +1,27 @@
-//! Moving workloads away from clusters that fail, and from where they fail themselves.
+//! Failover: evicts workloads from failed or tainted clusters, and from clusters in which the application is unhealthy.
 //!
-//! All of it is pure and is asked as a part of a template's own decision (`crate::propagation::decide`), so that a task
-//! and the placement that replaces the copy are one write:
+//! The functions are pure and run as part of [`crate::plan`], so that an eviction task and the placement that replaces the
+//! cluster are one write. See docs/concepts/failover.md.
 //!
-//! - [`observed`]: what is known of the copies at one moment: which is well, which is not
-//! - [`taint_eviction`]: who has to leave a cluster for its taints
-//! - [`application`]: who has to leave a cluster because it fails there
-//! - [`graceful_eviction`]: graceful eviction tasks: how they begin, end and are called off
-//! - [`state_preservation`]: what the new copy is told of the old one's state
-//! - [`eviction`]: all of it for one binding
-//! - [`crate::plan::rebalance`]: replicas that move for the sake of their spread
-//! - [`handover`]: replicas that move between copies that stay
-//! - [`limiter`]: how many may begin at a time, and when none may
-//! - [`evenkeel_control_plane::controllers::propagation::eviction_metrics`]: the same in numbers
-//! - [`evenkeel_control_plane::controllers::propagation::eviction_gate`]: the shell
+//! - [`observed`]: the health of a workload in each cluster
+//! - [`taint_eviction`]: evictions for `NoExecute` taints
+//! - [`application`]: evictions of unhealthy applications
+//! - [`graceful_eviction`]: the eviction tasks of a binding
+//! - [`state_preservation`]: labels that carry state to the replacement
+//! - [`eviction`]: the eviction events of one binding
+//! - [`handover`]: replicas that move between clusters that both keep the workload
+//! - [`limiter`]: the rate limit and the unhealthy-fleet threshold
 //!
 //! The rules:
 //!
-//! 1. An eviction begins only together with a placement that takes all of what leaves. Nothing is left without a cluster.
-//! 2. The old copy stays until every copy of the placement is well at the template's generation, or until the task's time
-//!    is over and at least one is.
-//! 3. A cluster, or an application, that recovers before that keeps its copy, and what was to replace it goes.
-//! 4. A decision that leaves a cluster for another, because the fleet or the policy changed, keeps the old copy in the same
-//!    way. One that takes the cluster back keeps it for good.
-//! 5. Replicas that move from one copy to others that stay, or join, run there before the first copy gives them up.
-//! 6. A cluster that is not Ready is left only if something is gained by it: a copy elsewhere that was not there.
+//! 1. An eviction starts only together with a placement that takes all evicted replicas. A workload always keeps a cluster.
+//! 2. The old member object stays until the workload is healthy at the template's generation in every target cluster, or in at
+//!    least one after the grace period.
+//! 3. If the cluster or the application recovers before that, the old member object stays and its replacement is removed.
+//! 4. When a change of the fleet or the policy replaces a cluster, the old member object is kept in the same way. Choosing the
+//!    cluster again cancels the eviction.
+//! 5. Replicas that move between target clusters run in the new cluster before the old one scales down.
+//! 6. A workload is evicted from a cluster that is not Ready only if another cluster joins the placement or gains replicas.
 
 pub mod application;
 pub mod eviction;
@@ -37,33 +34,33 @@ pub mod taint_eviction;
 
 use std::time::Duration;
 
-/// Who writes tasks because of taints. The word is the reference's.
+/// The `producer` of eviction tasks for taints, as in Karmada.
 pub const TAINT_PRODUCER: &str = "TaintManager";
-/// Why: a taint of the cluster is not tolerated, or no longer.
+/// The task's `reason` when a taint is not tolerated or its toleration has expired.
 pub const TAINT_REASON: &str = "TaintUntolerated";
-/// Who writes tasks because an application fails.
+/// The `producer` of eviction tasks for unhealthy applications.
 pub const APPLICATION_PRODUCER: &str = "ApplicationFailover";
-/// Why: it was unhealthy for longer than its policy tolerates.
+/// The task's `reason` when the application was unhealthy for longer than its policy tolerates.
 pub const APPLICATION_REASON: &str = "ApplicationFailure";
-/// Who writes tasks because placement left a cluster for another, which has to be well first.
+/// The `producer` of eviction tasks for clusters that a new placement drops.
 pub const PLACEMENT_PRODUCER: &str = "Placement";
-/// Why.
+/// The task's `reason` when the placement changed.
 pub const PLACEMENT_REASON: &str = "Rescheduled";
 
-/// Why replicas move that fail nowhere: topology spread constraints are violated.
+/// The reason of rebalancing moves: topology spread constraints are violated.
 pub const SPREAD_REASON: &str = "SpreadViolated";
 
-/// What holds for all bindings; times in seconds.
+/// The failover settings that apply to all bindings. Durations are in seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rules {
-    /// The switch. While it is off nothing begins; what has begun goes on to its end.
+    /// The value of `--failover`. If it is false, no failover starts, and running evictions finish.
     pub enabled: bool,
-    /// For how long a placement that does not speak of it tolerates a cluster that is not Ready.
+    /// How long a cluster that is not Ready is tolerated, unless the placement has its own toleration.
     pub toleration: i64,
-    /// How long an old copy is kept at most, where the task does not say.
+    /// The grace period of eviction tasks that do not set one.
     pub timeout: i64,
-    /// For how long topology spread constraints are violated before replicas move; `None`: they never do. Has nothing to do
-    /// with `enabled`.
+    /// How long topology spread constraints have to be violated before replicas move. `None` disables rebalancing, which is
+    /// independent of `enabled`.
     pub rebalance: Option<i64>,
 }
 
@@ -78,33 +75,33 @@ impl Default for Rules {
     }
 }
 
-/// Whether evictions may begin now.
+/// Whether evictions may start now.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Gate {
-    /// They may.
+    /// Evictions may start.
     #[default]
     Open,
-    /// Too many clusters are not Ready at once: from those nothing is taken away.
+    /// Too many clusters are not Ready, so nothing is evicted from those clusters.
     Braked,
-    /// The control plane has just started, and has not heard everybody yet.
+    /// The control plane has just started, and has not received every cluster's heartbeat yet.
     Settling,
-    /// Others have begun a moment ago.
+    /// The eviction rate limit is exhausted.
     Slow,
 }
 
-/// The rules and the gate, as they stand when a decision is made.
+/// The failover rules and the state of the eviction gate during one reconcile.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Situation {
     pub rules: Rules,
     pub gate: Gate,
 }
 
-/// How failover runs.
+/// The failover configuration of the control plane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Knobs {
     pub rules: Rules,
-    /// Between two evictions that begin.
+    /// The minimum time between the starts of two evictions.
     pub spacing: Duration,
-    /// After a start, and after a cluster came back: until everybody had the time to be heard.
+    /// How long health reports are ignored after the control plane starts or a cluster becomes Ready.
     pub settling: Duration,
 }

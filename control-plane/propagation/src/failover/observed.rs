@@ -1,4 +1,4 @@
-//! What is known of a template's copies at one moment.
+//! The observed state of a workload in its member clusters.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,40 +15,40 @@ use serde_json::Value;
 
 use crate::replicas::replicas;
 
-/// Clusters that came back, or joined, so recently that what they reported last may be out of date: an agent reports at
-/// once what changed, and nothing else.
+/// The clusters that became Ready so recently that their last reports may be out of date. An agent reports only changes, so
+/// no report confirms an unchanged status.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Returned {
-    /// For so many seconds more it is true of all: the control plane has just started.
+    /// The seconds for which this still applies to all clusters, because the control plane has just started.
     pub all: Option<i64>,
-    /// Seconds that are left, by cluster.
+    /// The remaining seconds, by cluster.
     pub clusters: BTreeMap<String, i64>,
 }
 
 impl Returned {
-    /// After how many seconds what this cluster reports can be believed; `None`: it can be now.
+    /// Returns the seconds until a cluster's reports count, or `None` if they count already.
     pub fn left(&self, cluster: &str) -> Option<i64> {
         self.all.max(self.clusters.get(cluster).copied())
     }
 }
 
-/// The Works, the clusters, and what the template is at.
+/// The Works of one template and the clusters of the fleet, at one moment.
 #[derive(Clone, Copy, Debug)]
 pub struct Scene<'a> {
-    /// By cluster.
+    /// The template's Works, by cluster.
     pub works: &'a BTreeMap<String, Work>,
-    /// Sorted by name.
+    /// All clusters, sorted by name.
     pub fleet: &'a [Arc<ClusterView>],
     pub returned: &'a Returned,
-    /// Clusters whose Works are not yet as the binding wants them: what is reported of these copies is about what was.
+    /// The clusters whose Work is about to be written. Their reports describe an earlier manifest.
     pub behind: &'a BTreeSet<String>,
-    /// The template's.
+    /// The template's generation.
     pub generation: i64,
     pub now: Timestamp,
 }
 
 impl<'a> Scene<'a> {
-    /// The cluster of that name.
+    /// Looks up a cluster by name.
     pub fn cluster(&self, name: &str) -> Option<&'a ClusterView> {
         let place = self
             .fleet
@@ -56,19 +56,19 @@ impl<'a> Scene<'a> {
         place.ok().map(|place| self.fleet[place].as_ref())
     }
 
-    /// The Work there, unless it is on its way out.
+    /// Returns the Work in a cluster, unless it is terminating.
     fn work(&self, cluster: &str) -> Option<&'a Work> {
         let work = self.works.get(cluster)?;
         work.metadata.deletion_timestamp.is_none().then_some(work)
     }
 
-    /// Whether a cluster that is to stay has a copy that is to stay.
+    /// Returns whether a cluster has a Work, and neither of the two is terminating.
     pub fn is_there(&self, cluster: &str) -> bool {
         let stays = self.cluster(cluster).is_some_and(|view| !view.terminating);
         stays && self.work(cluster).is_some()
     }
 
-    /// What an agent that can be believed reports of a copy that it has applied.
+    /// Returns an applied Work and its reported status, if the cluster is Ready and its reports count.
     fn reported(&self, cluster: &str) -> Option<(&'a Work, &'a ManifestStatus)> {
         let view = self.cluster(cluster)?;
         let work = self.work(cluster)?;
@@ -79,13 +79,13 @@ impl<'a> Scene<'a> {
         Some((work, status.manifest_statuses.first()?)).filter(|_| known)
     }
 
-    /// How many replicas a copy that is to stay is asked for.
+    /// Returns the replica count in the manifest of a cluster's Work, unless the Work is terminating.
     pub fn asked(&self, cluster: &str) -> Option<i64> {
         let manifest = self.work(cluster)?.spec.workload.manifests.first()?;
         replicas(manifest).map(i64::from)
     }
 
-    /// How many replicas of a copy are available, whatever generation they are of; none while nobody knows.
+    /// Returns the available replicas in a cluster, of any generation, or 0 without a report that counts.
     pub fn available(&self, cluster: &str) -> i64 {
         let reported = self.reported(cluster);
         let status = reported.and_then(|(_, reported)| reported.status.as_ref());
@@ -94,7 +94,7 @@ impl<'a> Scene<'a> {
         })
     }
 
-    /// How a copy is doing; Unknown while its cluster is not Ready, and for a while after. `None`: there is none.
+    /// Returns the workload's health, or `None` without a Work. It is Unknown while the cluster is not Ready, and shortly after.
     pub fn health(&self, cluster: &str) -> Option<Health> {
         self.work(cluster)?;
         let health = self
@@ -103,12 +103,12 @@ impl<'a> Scene<'a> {
         Some(health.unwrap_or(Health::Unknown))
     }
 
-    /// Whether a copy does its part, of whatever generation it is.
+    /// Returns whether the workload is Healthy in a cluster, at any generation.
     pub fn is_alive(&self, cluster: &str) -> bool {
         self.health(cluster) == Some(Health::Healthy)
     }
 
-    /// Whether a copy is healthy as the template is now, with all replicas that it was given.
+    /// Returns whether the workload is Healthy in a cluster at the template's generation, with all of its replicas available.
     pub fn is_well(&self, cluster: &str) -> bool {
         if self.behind.contains(cluster) {
             return false;
@@ -128,13 +128,13 @@ impl<'a> Scene<'a> {
             && has_arrived(manifest, reported.status.as_ref(), self.generation)
     }
 
-    /// Whether one of these clusters has a copy that is well.
+    /// Returns whether [`Self::is_rolled_out`] holds for any of the clusters.
     pub fn any_well<'b>(&self, mut clusters: impl Iterator<Item = &'b str>) -> bool {
         clusters.any(|cluster| self.is_well(cluster))
     }
 }
 
-/// Whether what is reported is about the manifest as it is now. Kinds that do not say so are believed.
+/// Returns whether a status shows the current generation with all replicas available. Only `apps/v1` workloads are checked.
 fn has_arrived(manifest: &Value, status: Option<&Value>, generation: i64) -> bool {
     let kind = manifest["kind"].as_str().unwrap_or_default();
     if manifest["apiVersion"] != "apps/v1"
@@ -148,7 +148,7 @@ fn has_arrived(manifest: &Value, status: Option<&Value>, generation: i64) -> boo
     let Some(status) = status else {
         return false;
     };
-    // The member's own autoscaler decides how many there are.
+    // With retained replicas, the member's own autoscaler sets the count.
     let retained = manifest["metadata"]["labels"][well_known::RETAIN_REPLICAS_LABEL] == "true";
     let wanted = manifest["spec"]["replicas"].as_i64().unwrap_or(0);
     let available = status["availableReplicas"].as_i64().unwrap_or(0);

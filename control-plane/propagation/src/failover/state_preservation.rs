@@ -1,4 +1,4 @@
-//! What a new copy is told of the old one's state: labels, with values out of the old copy's status.
+//! `statePreservation`: copies values from the status of an evicted member object into labels of its replacement.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +12,14 @@ use serde_json::Value;
 
 use super::{APPLICATION_PRODUCER, observed::Scene, taint_eviction::Due};
 
-/// Why the state cannot be had. The copy stays then: without its state a new one would begin from nothing.
+/// A failure to read the state. The eviction is then held, because the replacement would start without its state.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StateError {
-    #[error("the path {path:?} cannot be read: {error}")]
+    #[error("statePreservation has an invalid jsonPath {path:?}: {error}")]
     Path { path: String, error: PathError },
-    #[error("nothing is at {0:?} in the copy's status")]
+    #[error("statePreservation found no value at {0:?} in the member object's status")]
     Nothing(String),
-    #[error("what is at {path:?} is no label value: {why}")]
+    #[error("statePreservation found an invalid label value at {path:?}: {why}")]
     Value { path: String, why: String },
 }
 
@@ -32,7 +32,7 @@ fn rules<'a>(spec: &'a ResourceBindingSpec, due: &Due) -> Option<&'a StatePreser
     }
 }
 
-/// The labels for the new copy.
+/// Evaluates the policy's rules on the status in the evicted cluster, and returns the labels for the replacement.
 pub fn state(
     spec: &ResourceBindingSpec,
     due: &Due,
@@ -76,7 +76,7 @@ pub fn state(
     Ok(labels)
 }
 
-/// The labels that a copy gets because it takes the place of another.
+/// Returns the preserved labels for a cluster that replaces an evicted one.
 pub fn labels(spec: &ResourceBindingSpec, cluster: &str) -> BTreeMap<String, String> {
     spec.graceful_eviction_tasks
         .iter()

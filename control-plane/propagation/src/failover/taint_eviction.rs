@@ -1,4 +1,4 @@
-//! Who has to leave a cluster, and why.
+//! Taint-based eviction: finds the target clusters with a `NoExecute` taint that the binding does not tolerate.
 
 use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
@@ -11,25 +11,25 @@ use k8s_openapi::api::core::v1::{Taint, Toleration};
 
 use super::{Rules, TAINT_PRODUCER, TAINT_REASON, observed::Scene};
 
-/// One copy that has to leave.
+/// An eviction from one cluster that should start now.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Due {
     pub cluster: String,
-    /// In CamelCase.
+    /// The task's `reason`, in CamelCase.
     pub reason: &'static str,
-    /// For people.
+    /// The cause in words, for the task and for Events.
     pub message: String,
     pub producer: &'static str,
     pub purge: PurgeMode,
-    /// How long the old copy is kept at most, in seconds, where the policy says so.
+    /// The grace period in seconds, if the policy sets one.
     pub grace: Option<i32>,
-    /// Labels for the new copy.
+    /// The preserved state, as labels for the replacement.
     pub state: BTreeMap<String, String>,
-    /// It leaves even if nothing takes its place beyond the copies that are there.
+    /// Whether to evict even if no other cluster joins the placement or gains replicas.
     pub regardless: bool,
 }
 
-/// What is due, and in how many seconds something else will be.
+/// The evictions that are due now, and the seconds until the next one may be.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Dues {
     pub now: Vec<Due>,
@@ -42,8 +42,7 @@ impl Dues {
     }
 }
 
-/// The tolerations of a placement, and, behind them, those that hold where it does not speak of clusters that are not
-/// Ready.
+/// Returns the placement's tolerations, followed by the default tolerations of the not-ready and unreachable taints.
 pub fn tolerations(spec: &ResourceBindingSpec, rules: Rules) -> Vec<Toleration> {
     let given = spec.placement.as_ref();
     let mut all = given.map_or_else(Vec::new, |given| given.cluster_tolerations.clone());
@@ -59,8 +58,8 @@ pub fn tolerations(spec: &ResourceBindingSpec, rules: Rules) -> Vec<Toleration> 
     all
 }
 
-/// The clusters that may get a new copy: not those that would drive it away again at once. Everything else that keeps one
-/// away is for placement to say.
+/// Returns the fleet without the clusters from which a new Work would be evicted at once. The scheduler applies all other
+/// filters.
 pub fn lasting<'a>(
     spec: &ResourceBindingSpec,
     fleet: &'a [Arc<ClusterView>],
@@ -82,7 +81,7 @@ pub fn lasting<'a>(
     fleet.iter().filter(stays).cloned().collect()
 }
 
-/// Which copy is first where one takes the place of another: the new one, unless the policy purges directly.
+/// Returns the purge mode of the policy's cluster failover. The default is `Gracefully`.
 pub fn purge_mode(spec: &ResourceBindingSpec) -> PurgeMode {
     let failover = spec.failover.as_ref();
     let cluster = failover.and_then(|failover| failover.cluster.as_ref());
@@ -91,7 +90,7 @@ pub fn purge_mode(spec: &ResourceBindingSpec) -> PurgeMode {
         .unwrap_or(PurgeMode::Gracefully)
 }
 
-/// The copies that the taints of their clusters drive away.
+/// Returns the evictions that the taints of a binding's target clusters require.
 pub fn by_taints(spec: &ResourceBindingSpec, scene: Scene<'_>, rules: Rules) -> Dues {
     let mut dues = Dues::default();
     let mut tolerated = None;
@@ -110,7 +109,7 @@ pub fn by_taints(spec: &ResourceBindingSpec, scene: Scene<'_>, rules: Rules) -> 
             Eviction::Now => {
                 let taints = view.taints.iter().filter(evicts);
                 let named: Vec<String> = taints.clone().map(shown).collect();
-                // A person, or a policy of taints, wants it empty; of a cluster that is only not Ready nobody knows.
+                // Any other taint is a request to drain the cluster, whereas a cluster that is not Ready may still run its pods.
                 let given = spec.placement.as_ref();
                 let given = given.map_or(&[][..], |given| &given.cluster_tolerations);
                 let regardless = taints
@@ -125,7 +124,7 @@ pub fn by_taints(spec: &ResourceBindingSpec, scene: Scene<'_>, rules: Rules) -> 
                 dues.now.push(Due {
                     cluster: target.name.clone(),
                     reason: TAINT_REASON,
-                    message: format!("not tolerated, or no longer: {}", named.join(", ")),
+                    message: format!("untolerated taint(s) {}", named.join(", ")),
                     producer: TAINT_PRODUCER,
                     purge: purge_mode(spec),
                     grace: None,
@@ -197,14 +196,14 @@ mod tests {
                 false,
             ),
             (
-                "tolerated for good",
+                "tolerated forever",
                 vec![taint(unreachable, 9000)],
                 always.clone(),
                 (0, None),
                 false,
             ),
             (
-                "a person's taint",
+                "a drain taint",
                 vec![taint("drain", 0)],
                 json!([]),
                 (1, None),
@@ -218,7 +217,7 @@ mod tests {
                 true,
             ),
             (
-                "not Ready for long, and a person's taint that is tolerated",
+                "not Ready for long, and a tolerated drain taint",
                 vec![taint(unreachable, 300), taint("drain", 0)],
                 json!([{"key": "drain", "operator": "Exists"}]),
                 (1, None),

@@ -1,4 +1,4 @@
-//! Documents inside text fields: a configuration in a ConfigMap, as JSON or YAML.
+//! `fieldOverrider`: patches a JSON or YAML document inside a string field, such as a file in a ConfigMap.
 
 use evenkeel_shared::{
     json::parse::{Untrusted, untrusted},
@@ -11,7 +11,7 @@ use super::{
     patch::{self, PatchError},
 };
 
-/// Patches the document in a text field. With neither JSON nor YAML operations the field stays as it is.
+/// Patches the document in a string field. An overrider with neither JSON nor YAML operations changes nothing.
 pub fn apply(object: &mut Value, overrider: &FieldOverrider) -> Result<(), Fault> {
     let path = &overrider.field_path;
     patch::check_pointer(path)?;

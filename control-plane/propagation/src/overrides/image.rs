@@ -1,11 +1,11 @@
-//! Names of images: `registry/repository:tag@digest`.
+//! `imageOverrider`: parses and edits image references of the form `registry/repository:tag@digest`.
 
 use evenkeel_shared::overrides::{ImageComponent, ImageOverrider, OverriderOperator};
 
 /// Why an image cannot be overridden.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ImageError {
-    #[error("{0:?} is no image")]
+    #[error("{0:?} is not a valid image reference")]
     Image(String),
     #[error("unsupported image component {0:?}")]
     Component(String),
@@ -13,7 +13,7 @@ pub enum ImageError {
     Operator(String),
 }
 
-/// The longest name that the grammar of images allows.
+/// The maximum length of a name in the image reference grammar.
 const LONGEST_NAME: usize = 255;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -67,7 +67,7 @@ impl Image {
         text
     }
 
-    /// Another version: a tag or a digest, whichever it is. What is neither changes nothing.
+    /// Sets the tag or the digest, depending on the syntax of `version`, and clears the other. Other values change nothing.
     fn set_version(&mut self, version: &str) {
         if is_tag(version) {
             version.clone_into(&mut self.tag);
@@ -79,7 +79,7 @@ impl Image {
     }
 }
 
-/// The name of an image with a part of it changed.
+/// Returns the image reference with the overrider applied.
 pub fn overridden(image: &str, overrider: &ImageOverrider) -> Result<String, ImageError> {
     let operator = match &overrider.operator {
         Some(OverriderOperator::Other(other)) => return Err(ImageError::Operator(other.clone())),
@@ -124,7 +124,7 @@ fn is_tag(text: &str) -> bool {
         && text.chars().all(|c| word(c) || matches!(c, '.' | '-'))
 }
 
-/// `algorithm:hex`.
+/// Returns whether the text has the form `algorithm:hex`.
 fn is_digest(text: &str) -> bool {
     let Some((algorithm, hex)) = text.split_once(':') else {
         return false;
@@ -137,7 +137,7 @@ fn is_digest(text: &str) -> bool {
         && hex.chars().all(|c| c.is_ascii_hexdigit())
 }
 
-/// One of an algorithm that images are named by.
+/// Returns whether the text is a SHA-256, SHA-384 or SHA-512 digest.
 fn is_known_digest(text: &str) -> bool {
     let known = [("sha256", 64), ("sha384", 96), ("sha512", 128)];
     text.split_once(':').is_some_and(|(algorithm, hex)| {
@@ -146,7 +146,7 @@ fn is_known_digest(text: &str) -> bool {
     })
 }
 
-/// Parts of a path, of which the first may be a host instead.
+/// Returns whether a name consists of valid path components. The first one may be a registry host.
 fn is_name(name: &str) -> bool {
     let (first, others) = name
         .split_once('/')
@@ -156,7 +156,7 @@ fn is_name(name: &str) -> bool {
     name.len() <= LONGEST_NAME && first_fits && others_fit
 }
 
-/// Words of lower-case letters and digits, between them `.`, `_`, `__` or any number of `-`.
+/// Returns whether a path component has only lowercase letters and digits, separated by `.`, `_`, `__` or any number of `-`.
 fn is_path_part(part: &str) -> bool {
     let word = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let separators = part.split(word).filter(|separator| !separator.is_empty());

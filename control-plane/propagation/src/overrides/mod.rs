@@ -1,12 +1,12 @@
-//! How a template differs from cluster to cluster: what override policies make of a copy.
+//! Applies OverridePolicies and ClusterOverridePolicies to the manifest for one cluster.
 //!
-//! - [`patch`]: operations at a place
-//! - [`image`]: parts of image names
-//! - [`document`]: documents inside text fields
+//! - [`patch`]: JSON patch operations
+//! - [`image`]: image references
+//! - [`document`]: JSON and YAML documents inside string fields
 //!
-//! Cluster-wide policies come first, then those of the template's namespace; within each level those that select
-//! everything, then those that select by label, then those that select by name; then by name. Each rule that is for the
-//! cluster applies its overriders in this order: image, command, args, labels, annotations, fields, plaintext.
+//! ClusterOverridePolicies apply first, then the policies of the template's namespace. Within each scope, policies without
+//! selectors come first, then those that select by label, then those that select by name; ties are ordered by name. Each rule
+//! that targets the cluster applies its overriders in this order: image, command, args, labels, annotations, fields, plaintext.
 
 pub mod document;
 pub mod image;
@@ -35,26 +35,26 @@ use self::{
 };
 use super::{binding::full_name, template::group_of};
 
-/// A policy of either kind.
+/// An OverridePolicy or a ClusterOverridePolicy.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Policy {
-    /// Empty for a cluster-wide one.
+    /// The policy's namespace; empty for a ClusterOverridePolicy.
     pub namespace: String,
     pub name: String,
-    /// Why it cannot be read, if it cannot: then nobody knows how copies are to differ, and they stay as they are.
+    /// The error if the policy could not be decoded. The Works that it may select are then not updated.
     pub unread: Option<String>,
     pub spec: OverrideSpec,
 }
 
 impl Policy {
-    /// Whether it may say how namespaces differ.
+    /// Returns whether the policy may select Namespace objects.
     pub fn is_for_namespaces(&self) -> bool {
         let selectors = &self.spec.resource_selectors;
         let selects = selectors.is_empty() || selectors.iter().any(|one| one.kind == "Namespace");
         self.namespace.is_empty() && selects
     }
 
-    /// Decodes an OverridePolicy or a ClusterOverridePolicy. The result has the error in `unread` if that fails.
+    /// Decodes an OverridePolicy or a ClusterOverridePolicy. A failure is recorded in `decode_error`.
     pub fn decode(namespace: &str, name: &str, json: &[u8]) -> Self {
         let (spec, unread) = match serde_json::from_slice::<OverridePolicy>(json) {
             Ok(policy) => (policy.spec, None),
@@ -75,39 +75,39 @@ impl Policy {
     }
 }
 
-/// What a policy selects of which the rest may not be read; everything, if this cannot be either.
+/// Decodes only the selectors of a policy. If even that fails, the result is empty and selects everything.
 fn selectors(json: &[u8]) -> Vec<ResourceSelector> {
     let policy = serde_json::from_slice::<Value>(json).unwrap_or_default();
     let selectors = policy["spec"]["resourceSelectors"].clone();
     serde_json::from_value(selectors).unwrap_or_default()
 }
 
-/// Why a copy cannot be made.
+/// The failure of an override policy on one manifest.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("override policy {policy}: {fault}")]
 pub struct OverrideError {
-    /// `namespace/name`, or the name.
+    /// The policy as `namespace/name`, or as `name` if it is cluster-wide.
     pub policy: String,
     #[source]
     pub fault: Fault,
 }
 
-/// What is wrong with an overrider, as far as this copy goes.
+/// The reason why an override policy cannot be applied to a manifest.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     #[error(transparent)]
     Patch(#[from] PatchError),
     #[error(transparent)]
     Image(#[from] ImageError),
-    #[error("{0:?} is not text")]
+    #[error("the value at {0:?} is not a string")]
     NotText(String),
     #[error("unsupported operator {0:?}")]
     Operator(String),
-    #[error("{0:?} does not hold a document: {1}")]
+    #[error("the value at {0:?} is not a valid JSON or YAML document: {1}")]
     Document(String, String),
-    #[error("it cannot be read: {0}")]
+    #[error("failed to decode the policy: {0}")]
     Unread(String),
-    #[error("what it puts at {0:?} leaves no object with metadata")]
+    #[error("after the patch at {0:?}, the manifest or its metadata is not an object")]
     Misshapen(String),
     #[error("it could add more than {MAX_WEIGHT} bytes to the containers")]
     TooLarge,
@@ -115,14 +115,14 @@ pub enum Fault {
     Identity(&'static str),
 }
 
-/// What was applied: policy and overriders, once for each rule.
+/// The applied overrides: the policy's name and the overriders, once for each rule.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Applied {
     pub cluster_wide: Vec<(String, Overriders)>,
     pub namespaced: Vec<(String, Overriders)>,
 }
 
-/// How closely a policy selects a template; with no selector it selects everything.
+/// Returns how specifically a policy selects a template, if it does. A policy without selectors selects everything.
 pub fn closeness(policy: &Policy, template: Template<'_>) -> Option<Closeness> {
     if !policy.namespace.is_empty() && policy.namespace != template.namespace {
         return None;
@@ -137,7 +137,7 @@ pub fn closeness(policy: &Policy, template: Template<'_>) -> Option<Closeness> {
         .max()
 }
 
-/// The policies that select a template, in the order in which they apply.
+/// Returns the policies that select a template, in the order in which they apply.
 pub fn in_order<P: Borrow<Policy>>(
     policies: impl IntoIterator<Item = P>,
     template: Template<'_>,
@@ -154,7 +154,7 @@ pub fn in_order<P: Borrow<Policy>>(
     chosen.into_iter().map(|(_, policy)| policy).collect()
 }
 
-/// Applies policies, in their order, to a copy for a cluster. If one fails the copy is of no use.
+/// Applies policies in order to the manifest for a cluster. After an error the manifest must be discarded.
 pub fn apply<'a>(
     object: &mut Value,
     policies: impl IntoIterator<Item = &'a Policy>,
@@ -219,7 +219,7 @@ fn identity(object: &Value) -> [(&'static str, Value); 4] {
     ]
 }
 
-/// What those overriders add at most that are written once and apply to any number of containers.
+/// Returns an upper bound of the bytes that image, command and args overriders add, since they repeat for each container.
 fn growth(object: &Value, overriders: &Overriders) -> usize {
     let containers = containers_of(object).and_then(|path| object.pointer(path)?.as_array());
     let words = overriders
@@ -253,7 +253,7 @@ fn override_one(object: &mut Value, overriders: &Overriders) -> Result<(), Fault
     Ok(())
 }
 
-/// Where the containers of a kind are; `None` for kinds that are not known to have any.
+/// Returns the JSON pointer to the containers of a kind, or `None` if the kind is not known to have any.
 fn containers_of(object: &Value) -> Option<&'static str> {
     match object["kind"].as_str()? {
         "Pod" => Some("/spec/containers"),
@@ -285,7 +285,7 @@ fn images(object: &mut Value, overrider: &ImageOverrider) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Words added to or removed from the command or the arguments of a container. Other operators change nothing.
+/// Adds words to, or removes them from, a container's `command` or `args`. Other operators change nothing.
 fn words(object: &mut Value, field: &str, overrider: &CommandArgsOverrider) -> Result<(), Fault> {
     let Some(path) = containers_of(object) else {
         return Ok(());
@@ -313,8 +313,7 @@ fn words(object: &mut Value, field: &str, overrider: &CommandArgsOverrider) -> R
     Ok(())
 }
 
-/// Labels or annotations: those that are there are replaced or removed, and others are added. Each overrider sees what the one
-/// before it made.
+/// Applies label or annotation overriders in order. `replace` and `remove` skip keys that do not exist.
 fn marks(
     object: &mut Value,
     field: &str,
@@ -342,7 +341,7 @@ fn marks(
             patch::apply(object, &format!("/metadata/{field}/{key}"), operation)?;
         }
     }
-    // Looking must leave nothing behind.
+    // Indexing above may have inserted a null, which must not stay in the manifest.
     if let Some(metadata) = object["metadata"].as_object_mut()
         && metadata.get(field).is_some_and(Value::is_null)
     {
@@ -361,7 +360,7 @@ fn plaintext(object: &mut Value, overrider: &PlaintextOverrider) -> Result<(), F
     Ok(())
 }
 
-/// An operation; one that puts something there and does not say what puts null.
+/// Converts an operator to a patch operation. A missing value counts as null.
 fn operation(
     operator: Option<&OverriderOperator>,
     value: Option<&Value>,
@@ -379,14 +378,14 @@ fn unknown(operator: Option<&OverriderOperator>) -> Fault {
     Fault::Operator(operator.map(ToString::to_string).unwrap_or_default())
 }
 
-/// The annotations of a Work that say what was applied: cluster-wide, and namespaced.
+/// The keys of the Work annotations that list the applied overrides: cluster-wide first, then namespaced.
 pub const NOTES: [&str; 2] = [
     "policy.karmada.io/applied-cluster-overrides",
     "policy.karmada.io/applied-overrides",
 ];
 
-/// The annotations of a Work that say what was applied. Long ones name the policies only, because all annotations of an object
-/// share 256 KiB.
+/// Returns the Work annotations that list the applied overrides. Long ones name only the policies, because all annotations
+/// of an object share 256 KiB.
 pub fn notes(applied: &Applied) -> BTreeMap<String, String> {
     const LONGEST: usize = 64 << 10;
     let text = |items: &[(String, Overriders)]| {

@@ -3,7 +3,7 @@
 use evenkeel_shared::json::{limits::MAX_DEPTH, parse::RESERVED, patch::Location};
 use serde_json::Value;
 
-/// What is done at a place.
+/// A JSON patch operation.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Operation {
     Add(Value),
@@ -11,18 +11,18 @@ pub enum Operation {
     Replace(Value),
 }
 
-/// Why it cannot be done.
+/// The reason why a patch operation fails.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatchError {
-    #[error("{0:?} does not start with a slash")]
+    #[error("path {0:?} must start with a slash")]
     NoPointer(String),
-    #[error("nothing is at {0:?}")]
+    #[error("path {0:?} does not exist")]
     Missing(String),
-    #[error("the whole can only be replaced by an object or a list")]
+    #[error("the root can only be replaced by an object or a list")]
     Whole,
-    #[error("a path may not have more than {MAX_DEPTH} parts")]
+    #[error("a path must not have more than {MAX_DEPTH} segments")]
     TooDeep,
-    #[error("no field may be called {RESERVED}")]
+    #[error("the field name {RESERVED} is reserved")]
     Reserved,
 }
 

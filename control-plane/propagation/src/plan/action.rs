@@ -8,25 +8,25 @@ use crate::{
     failover::eviction::Move,
 };
 
-/// What is to be done about one template.
+/// The result of planning one template.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
     pub steps: Vec<Step>,
-    /// What happens to copies with it; told once the steps are taken.
+    /// The eviction and rebalancing events, which are recorded after the writes succeed.
     pub moves: Vec<Move>,
-    /// The decision's reason; `None`: there was none to make.
+    /// The reason of the scheduling decision, or `None` if the template was not scheduled.
     pub outcome: Option<&'static str>,
-    /// What people are to be told of the decision.
+    /// The Event about the scheduling decision, if that changed.
     pub news: Option<News>,
     /// Events about new problems in the clusters.
     pub notices: Vec<Notice>,
     /// The template is a Job whose `ttlSecondsAfterFinished` has ended, and is to be deleted.
     pub expired: bool,
-    /// In how many seconds to look again, whatever happens until then.
+    /// The seconds after which to reconcile again, even without a watch event.
     pub next: Option<i64>,
-    /// How many evictions begin with it.
+    /// The number of evictions and rebalancing moves that this plan starts.
     pub begun: usize,
-    /// Whether more would begin if they could.
+    /// Whether the eviction gate held something back.
     pub gated: bool,
 }
 
@@ -62,7 +62,7 @@ pub enum Action {
 }
 
 impl Action {
-    /// In a word, for the log.
+    /// Returns the action's name, for logs and for the metric label `action`.
     pub fn name(&self) -> &'static str {
         match self {
             Self::CreateBinding(_) => "create binding",
@@ -77,7 +77,7 @@ impl Action {
     }
 }
 
-/// An action and why it is taken.
+/// An action, and the reason for it in the debug log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Step {
     pub action: Action,

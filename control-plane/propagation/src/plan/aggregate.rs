@@ -19,7 +19,7 @@ use crate::{
     jobs, status,
 };
 
-/// The plan that a decision makes by itself.
+/// Starts a plan, without writes, from a decision and its eviction events.
 fn decided(moved: Moved) -> (Plan, Decision) {
     let plan = Plan {
         steps: Vec::new(),
@@ -35,20 +35,20 @@ fn decided(moved: Moved) -> (Plan, Decision) {
     (plan, moved.decision)
 }
 
-/// The binding changes: everything else waits until that is written.
+/// Plans the update of a changed binding. Works and status follow in the next reconcile.
 pub(super) fn update_binding(Placed { binding, moved }: Placed) -> Plan {
     let (mut plan, _) = decided(moved);
     plan.steps.push(step(
         Action::UpdateBinding(binding),
         "the template, its policy or the fleet changed",
     ));
-    // What stays where it is, is told with the status.
+    // Held evictions are reported together with the status update.
     plan.moves
         .retain(|moved| moved.what != eviction::What::Held);
     plan
 }
 
-/// The binding stays as it is: its Works follow it, and the status of the copies goes up to it and to the template.
+/// Plans the Work writes of an unchanged binding, and the status updates of the binding and the template.
 pub(super) fn aggregate_status(
     snapshot: &Snapshot<'_>,
     object: &Value,
@@ -79,7 +79,7 @@ pub(super) fn aggregate_status(
         &delivery.outdated,
         |name| find(snapshot.fleet, name),
     );
-    // The template's status is that of its placement: what is on its way out does not count twice.
+    // Clusters that are being evicted from are left out, so that their replicas do not count twice.
     let leaving = graceful_eviction::keeping(&standing.spec).collect::<Vec<_>>();
     let counted = |item: &AggregatedStatusItem| {
         let cluster = &item.cluster_name;
@@ -98,7 +98,7 @@ pub(super) fn aggregate_status(
         object["status"] = status;
         steps.push(step(
             Action::UpdateTemplateStatus(object),
-            "the copies' status changed",
+            "the status of a member object changed",
         ));
     }
     let before = standing.status.as_ref();
@@ -107,7 +107,7 @@ pub(super) fn aggregate_status(
     });
     let status = status::render(standing, &decision, items, &delivery, &problems, now);
     plan.notices = events::notices(before, &status, &problems);
-    // One that stays where it should not is told of when the reason changes, and not with every look.
+    // A held eviction is reported when the condition's message changes, not on every reconcile.
     let said = |status: Option<&ResourceBindingStatus>| {
         let scheduled = condition::find(&status?.conditions, well_known::SCHEDULED)?;
         Some(scheduled.message.clone())
@@ -124,7 +124,7 @@ pub(super) fn aggregate_status(
         binding.status = Some(status);
         steps.push(step(
             Action::UpdateBindingStatus(binding),
-            "the decision or the copies' status changed",
+            "the decision or the status of a Work changed",
         ));
     }
     plan.steps = steps;

@@ -109,7 +109,7 @@ fn cancel(
     })
 }
 
-/// Begins what is due, may begin, and can be taken over.
+/// Starts the due evictions that the gate admits and whose replicas other clusters can take.
 fn begin(
     binding: &mut ResourceBinding,
     standing: Decision,
@@ -123,7 +123,7 @@ fn begin(
     if !situation.rules.enabled {
         let asked = binding.spec.failover.is_some();
         if asked || !dues.now.is_empty() {
-            let off = " Failover is switched off: nothing is moved away (--failover).";
+            let off = " Failover is disabled; start the control plane with --failover.";
             moved.decision.message += off;
         }
         return moved;
@@ -133,7 +133,7 @@ fn begin(
     for mut due in dues.now {
         let shut = match situation.gate {
             Gate::Open => false,
-            // A policy of taints may have marked them all for the same silence: who asks does not matter.
+            // A ClusterTaintPolicy may taint all unreachable clusters at once, so the source of the taint does not matter.
             Gate::Braked => !scene.cluster(&due.cluster).is_some_and(|view| view.ready),
             Gate::Settling | Gate::Slow => true,
         };
@@ -154,7 +154,7 @@ fn begin(
         open.push(due);
     }
     let mut failed = None;
-    // Together, as a rule; one by one, if only some can be taken over.
+    // Try all evictions together first, then one by one in case only some fit.
     match attempt(binding, &open, scene, scheduler) {
         Ok(trial) => moved.took(binding, trial, &open),
         Err(_) => {
@@ -166,7 +166,7 @@ fn begin(
                         held.push((due, decision.message.trim_end_matches('.').to_owned()));
                     }
                     Err(None) => {
-                        let why = "no cluster is left that does not have it already";
+                        let why = "every eligible cluster already has the workload";
                         held.push((due, why.to_owned()));
                     }
                 }
@@ -181,16 +181,16 @@ fn begin(
         let Due {
             cluster, message, ..
         } = &due;
-        let said = format!(" It should leave {cluster} ({message}), and stays: {why}.");
+        let said = format!(" Eviction from {cluster} ({message}) is on hold: {why}.");
         moved.decision.message += &said;
-        let message = format!("{message}; it stays: {why}");
+        let message = format!("{message}; on hold: {why}");
         moved.moves.push(Move::of(&due, What::Held, message));
     }
     moved
 }
 
-/// The binding and its decision without these copies, if what is left takes over all that they did. `Err(None)`: nothing
-/// would be gained.
+/// Schedules the binding without the evicted clusters, and returns it with the decision if all replicas fit. `Err(None)` means
+/// that no cluster would join the placement or gain replicas.
 fn attempt(
     binding: &ResourceBinding,
     dues: &[Due],

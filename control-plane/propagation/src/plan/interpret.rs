@@ -63,7 +63,7 @@ impl<'a> Interpreted<'a> {
         }
     }
 
-    /// Returns what is known of the template, if it is to be propagated.
+    /// Returns the template's interpreted fields, if it is to be propagated.
     pub fn facts(&self) -> Option<&Facts> {
         self.template.as_ref().map(|(_, facts)| facts)
     }

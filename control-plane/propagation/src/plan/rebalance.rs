@@ -1,13 +1,13 @@
-//! Moving replicas when those that run are not spread as the constraints of their policy want it.
+//! Rebalancing: moves replicas when the running pods violate the policy's topology spread constraints.
 //!
-//! 1. Only what is at rest is looked at: every copy well, nothing on the move, the placement as decided.
-//! 2. The constraints have to be violated for a while.
-//! 3. Few replicas move at a time. The clusters that gain get theirs first; the others give theirs up when these are well.
-//! 4. Anything else that happens to the placement meanwhile calls the move off, and so does the deletion of a target.
-//! 5. The next move begins only if the last one made it better. If not, or if no move is known that would, it stays as it
-//!    is until the template or the nodes of the fleet change: it cannot go back and forth.
+//! 1. Only a stable workload is examined: it is rolled out everywhere, has no evictions, and its placement is unchanged.
+//! 2. The constraints have to stay violated for `--rebalance-after`.
+//! 3. Few replicas move at a time. The target clusters scale up first, and the sources scale down once those are healthy.
+//! 4. Any other change of the placement cancels the move, and so does the deletion of a target cluster.
+//! 5. The next move starts only if the last one improved the spread. Otherwise, or if no improving move is found, nothing moves
+//!    until the template or the fleet's nodes change. This prevents oscillation.
 //!
-//! What is remembered is kept on the binding, so that a restart of the control plane neither forgets nor repeats any.
+//! The state is stored on the binding, so a restart of the control plane neither loses nor repeats a move.
 
 use std::collections::BTreeMap;
 
@@ -27,23 +27,23 @@ use crate::failover::{
     observed::Scene,
 };
 
-/// On a binding: what is remembered, as JSON.
+/// On a binding: the [`RebalanceState`] as JSON.
 pub const ANNOTATION: &str = "placement.evenkeel.io/rebalance";
 
 /// Replicas by cluster.
 type Shares = BTreeMap<String, i32>;
 
-/// What is remembered of a binding.
+/// The rebalancing state of a binding.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Memory {
-    /// Since when the constraints are violated, or since the last move.
+    /// When the violation was first seen, or when the last move ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     since: Option<Timestamp>,
-    /// The move that is under way.
+    /// The move in progress.
     #[serde(skip_serializing_if = "Option::is_none")]
     moving: Option<Moving>,
-    /// What has to be undercut before anything moves again.
+    /// The last attempt. Another move starts only if the violation is smaller, or the cells or the template changed.
     #[serde(skip_serializing_if = "Option::is_none")]
     tried: Option<Tried>,
 }
@@ -59,7 +59,7 @@ struct Moving {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Tried {
     excess: Excess,
-    /// The cells of the fleet and the template that it was tried with.
+    /// A hash of the cells, the constraints and the replica count at the time of the attempt.
     cells: u64,
     generation: i64,
 }
@@ -83,7 +83,7 @@ fn targets(shares: &Shares) -> Vec<TargetCluster> {
 }
 
 impl Moving {
-    /// Those that gain have theirs already, and the others have not given theirs up.
+    /// Returns the replicas during the move: the targets have scaled up, and the sources have not scaled down.
     fn surge(&self) -> Shares {
         let mut all = self.from.clone();
         for (name, &replicas) in &self.to {
@@ -122,7 +122,7 @@ impl Moving {
 }
 
 impl Memory {
-    /// What a binding says; nothing, if that cannot be read.
+    /// Reads the state from a binding. A missing or malformed annotation yields the default.
     pub fn read(binding: &ResourceBinding) -> Self {
         let notes = binding.metadata.annotations.as_ref();
         notes
@@ -140,14 +140,14 @@ impl Memory {
             }
         } else if let Some(all) = notes {
             all.remove(ANNOTATION);
-            // Nothing is written as nothing, and is read back so.
+            // The store drops an empty map, and the binding must equal what is read back.
             if all.is_empty() {
                 *notes = None;
             }
         }
     }
 
-    /// What is from the future begins now: the clock was set back.
+    /// Clamps the timestamps to `now`, in case the clock was set back.
     fn no_later(&mut self, now: Timestamp) {
         self.since = self.since.map(|since| since.min(now));
         if let Some(moving) = &mut self.moving {
@@ -155,7 +155,7 @@ impl Memory {
         }
     }
 
-    /// Takes back what a move has added, so that everything else is decided as if there was none.
+    /// Restores the clusters from before a move, so that scheduling and failover ignore the surge replicas.
     pub fn set_aside(&self, binding: &mut ResourceBinding) {
         if let Some(moving) = &self.moving {
             binding.spec.clusters = targets(&moving.from);
@@ -163,23 +163,23 @@ impl Memory {
     }
 }
 
-/// Forgets everything, and takes back what a move has added: nobody asks for a spread any more.
+/// Cancels a move and clears the state, for a binding that is not scheduled again.
 pub fn call_off(binding: &mut ResourceBinding) {
     Memory::read(binding).set_aside(binding);
     Memory::default().write(binding);
 }
 
-/// Whether a move is under way.
+/// Returns whether a move is in progress.
 pub fn moves(binding: &ResourceBinding) -> bool {
     Memory::read(binding).moving.is_some()
 }
 
-/// How many replicas move at a time.
+/// Returns how many replicas move at a time: a tenth of them, but between 1 and 20.
 fn few(replicas: i32) -> u64 {
     u64::try_from(replicas / 10).unwrap_or(0).clamp(1, 20)
 }
 
-/// What rebalancing makes of a decision. The binding has the clusters of before, without what a move has added.
+/// Adjusts a decision for rebalancing. The binding must have its clusters without surge replicas.
 pub(super) fn decide(
     binding: &mut ResourceBinding,
     mut memory: Memory,
@@ -204,7 +204,7 @@ pub(super) fn decide(
     if let Some(moving) = memory.moving.take() {
         let stays = |name: &str| scene.cluster(name).is_some_and(|view| !view.terminating);
         if settling.is_none() || !at_rest || !moving.to.keys().all(|name| stays(name)) {
-            let why = "the placement changed meanwhile".to_owned();
+            let why = "the placement changed during the move".to_owned();
             moved.moves.push(moving.told(Stage::CalledOff, why));
             memory = Memory::default();
         } else {
@@ -226,7 +226,7 @@ pub(super) fn decide(
     } else {
         memory = Memory::default();
     }
-    // What these report counts from then on, and nothing else may happen to look again for.
+    // No watch event marks the moment when the reports of these clusters start to count.
     let waited_for = moved
         .decision
         .clusters
@@ -240,7 +240,7 @@ pub(super) fn decide(
     moved
 }
 
-/// A move that is under way ends when all that was added is well, or when its time is over.
+/// Completes a move once all new replicas are healthy, and cancels it after the timeout.
 fn go_on(
     memory: &mut Memory,
     moving: Moving,
@@ -250,16 +250,16 @@ fn go_on(
 ) {
     let passed = scene.now.as_second() - moving.begun.as_second();
     let left = situation.rules.timeout - passed.max(0);
-    // Nothing is taken away while nobody knows what is alive.
+    // No replicas are removed while the health reports cannot be trusted.
     let is_shut = matches!(situation.gate, Gate::Braked | Gate::Settling);
     if !is_shut && moving.gaining().all(|name| scene.is_well(name)) {
         moved.decision.clusters = targets(&moving.to);
-        let message = "all that was added is healthy".to_owned();
+        let message = "all new replicas are healthy".to_owned();
         moved.moves.push(moving.told(Stage::Done, message));
         memory.since = Some(condition::whole_second(scene.now));
         memory.tried = Some(moving.tried);
     } else if !is_shut && left <= 0 {
-        let message = "what was added did not become healthy in time".to_owned();
+        let message = "the new replicas did not become healthy in time".to_owned();
         moved.moves.push(moving.told(Stage::CalledOff, message));
         memory.since = None;
         memory.tried = Some(Tried {
@@ -276,7 +276,7 @@ fn go_on(
     }
 }
 
-/// Looks at the spread, and begins to move when it is time.
+/// Checks the spread, and starts a move if the constraints have been violated for long enough.
 fn begin(
     memory: &mut Memory,
     moved: &mut Moved,
@@ -292,7 +292,7 @@ fn begin(
             *memory = Memory::default();
             return;
         }
-        // Right after a move, as a rule. What was tried is not forgotten over it.
+        // This is usual right after a move, so the last attempt is kept.
         Balance::Unknown => return,
     };
     let Violation { excess, cells, .. } = violation;
@@ -306,14 +306,14 @@ fn begin(
         same && before.excess <= tried.excess
     };
     if memory.tried.as_ref().is_some_and(in_vain) {
-        // Just after a move its agents may not have told yet where the pods are.
+        // Right after a move, the agents may not have reported the new pod locations yet.
         if let Some(since) = memory.since {
             let left = settling - (scene.now.as_second() - since.as_second()).max(0);
             if left > 0 {
                 moved.after(left);
             } else {
                 memory.since = None;
-                let why = "the last move did not make it better";
+                let why = "the last move did not improve the spread";
                 moved.moves.push(held(binding, &violation, why));
             }
         }
@@ -336,7 +336,7 @@ fn begin(
         Balance::Unknown | Balance::Kept => return,
     };
     let Some(better) = better else {
-        let why = "no move is known that makes it better";
+        let why = "found no move that improves the spread";
         moved.moves.push(held(binding, &violation, why));
         memory.since = None;
         memory.tried = Some(tried);
@@ -357,7 +357,7 @@ fn begin(
     memory.moving = Some(moving);
 }
 
-/// Told once: it stays as it is until the template or the nodes change.
+/// Returns the event for a violation that stays until the template or the nodes change. It is recorded once.
 fn held(binding: &ResourceBinding, violation: &Violation, why: &str) -> Move {
     let names = binding.spec.clusters.iter();
     let names: Vec<&str> = names.map(|target| target.name.as_str()).collect();

@@ -26,7 +26,7 @@ const PRESERVED_ANNOTATION: &str = "propagation.evenkeel.io/preserved-in";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Departure {
     TemplateDeleted,
-    /// The template stays and the cluster stays in the fleet, but it is no longer in the placement.
+    /// The template and the cluster still exist, but the cluster is not in the placement.
     ClusterNotChosen,
     /// The template stays, and its binding is deleted or the cluster leaves the fleet.
     Unbound,
@@ -35,7 +35,7 @@ pub(super) enum Departure {
 }
 
 impl Departure {
-    /// Returns why a binding, or what is left of it, goes.
+    /// Returns why the Works of a deleted or terminating binding are removed.
     pub(super) fn of_binding(snapshot: &Snapshot<'_>) -> Self {
         let facts = snapshot.template.map(Facts::of);
         let is_replaced = |facts: &Facts| {
@@ -62,9 +62,9 @@ impl Departure {
 
 /// Returns whether the member's object outlives its Work.
 ///
-/// 1. A volume goes only with its template, and only if the policy does not preserve it.
+/// 1. A volume is deleted only with its template, and only if the policy does not preserve it.
 /// 2. A flag of the control plane never deletes anything.
-/// 3. After a move the old object goes in spite of `preserveResourcesOnDeletion`. It would run beside its replacement, and
+/// 3. After a move the old object is deleted in spite of `preserveResourcesOnDeletion`. It would run beside its replacement, and
 ///    keep the workload out when it returns.
 fn preserves(work: &Work, departure: Departure, binding: Option<&ResourceBinding>) -> bool {
     let current = work.spec.preserve_resources_on_deletion;
@@ -83,7 +83,7 @@ fn preserves(work: &Work, departure: Departure, binding: Option<&ResourceBinding
     }
 }
 
-/// Returns the next step of removing a Work: first it says whether its object stays, then it is deleted.
+/// Returns the next step of removing a Work: first an update of `preserveResourcesOnDeletion` if needed, then the deletion.
 pub(super) fn remove_work(
     cluster: &str,
     standing: &Work,

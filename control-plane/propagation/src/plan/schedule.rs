@@ -193,19 +193,18 @@ fn follows_dependents() -> Decision {
         clusters: Vec::new(),
         scheduled: true,
         reason: reason::SUCCESS,
-        message: "It goes where the workloads that mention it go.".to_owned(),
+        message: "Propagated with the workloads that depend on it.".to_owned(),
         affinity_name: String::new(),
         tally: Tally::default(),
         account: None,
     }
 }
 
-/// The reason of the Scheduled condition while the policy that claims the template cannot be read.
+/// The reason of the Scheduled condition while the policy that claims the template cannot be decoded.
 const UNREADABLE_POLICY: &str = "PolicyUnreadable";
 
-/// Where nothing is decided: the policy is gone, names the template no more or cannot be read, or a Job has finished.
-/// The workload stays where it is,
-/// with the replicas that it has there, until the template goes or a policy claims it.
+/// Keeps the current placement, because the policy was deleted, does not select the template or cannot be decoded, or because
+/// a Job has finished. The clusters and their replica counts stay until the template is deleted or a policy claims it.
 fn kept(
     snapshot: &Snapshot<'_>,
     facts: &Facts,
@@ -220,15 +219,15 @@ fn kept(
     let (reason, message) = match &snapshot.unread {
         Some(policy) => (
             UNREADABLE_POLICY,
-            format!("the policy {policy} cannot be read; it stays where it is"),
+            format!("Failed to decode policy {policy}; the placement is kept."),
         ),
         None if is_claimed => (
             reason::SUCCESS,
-            "The Job has finished, and is not placed again.".to_owned(),
+            "The Job has finished and is not scheduled again.".to_owned(),
         ),
         None => (
             reason::SUCCESS,
-            "No policy claims it any more: it stays where it is.".to_owned(),
+            "No policy claims the template; its last placement is kept.".to_owned(),
         ),
     };
     let decision = Decision {

@@ -1,4 +1,4 @@
-//! What placement is asked about a template.
+//! Builds the scheduling requests for one template and passes them to `evenkeel_placement`.
 
 use std::{borrow::Cow, sync::Arc};
 
@@ -21,29 +21,28 @@ use crate::{
     template::Facts,
 };
 
-/// The reason of the Scheduled condition while override policies that the policy names are not there.
+/// The reason of the Scheduled condition while a policy's `dependentOverrides` do not all exist.
 pub const AWAITING_OVERRIDES: &str = "AwaitingOverrides";
-/// The same while the PriorityClass is not there.
+/// The reason of the Scheduled condition while a policy's PriorityClass does not exist.
 pub const AWAITING_PRIORITY: &str = "AwaitingPriorityClass";
 
-/// What the policy waits for: nothing new is placed before it is there.
+/// Returns the reason and the message if the policy names a missing object. Nothing new is scheduled until it exists.
 fn waits(snapshot: &Snapshot<'_>) -> Option<(&'static str, String)> {
     if !snapshot.awaited.is_empty() {
         let names = snapshot.awaited.join(", ");
         let why = format!(
-            "the policy waits for override policies (dependentOverrides) that are not there: {names}"
+            "waiting for the override policies in dependentOverrides to be created: {names}"
         );
         return Some((AWAITING_OVERRIDES, why));
     }
     let Priority::NoClass(name) = &snapshot.priority else {
         return None;
     };
-    let why =
-        format!("the policy names a PriorityClass (schedulePriority) that is not there: {name}");
+    let why = format!("waiting for PriorityClass {name}, named in schedulePriority, to be created");
     Some((AWAITING_PRIORITY, why))
 }
 
-/// The binding without the tasks that placement began by itself: where it only changed its mind, it may change it back.
+/// Returns the spec without the eviction tasks of placement changes, so that the scheduler may choose those clusters again.
 fn open_to_return(spec: &ResourceBindingSpec) -> Cow<'_, ResourceBindingSpec> {
     let own = |task: &GracefulEvictionTask| task.producer == PLACEMENT_PRODUCER;
     if !spec.graceful_eviction_tasks.iter().any(own) {
@@ -54,21 +53,21 @@ fn open_to_return(spec: &ResourceBindingSpec) -> Cow<'_, ResourceBindingSpec> {
     Cow::Owned(spec)
 }
 
-/// What placement is asked about one template, whatever its binding is.
+/// Schedules the real and the trial bindings of one template.
 pub struct Scheduler<'a> {
     pod: Option<Pod>,
-    /// By cluster: where its pods are.
+    /// The cells in which the workload's pods run, by cluster.
     held: Vec<(&'a str, &'a [CellPods])>,
-    /// The reason why nothing new may be placed yet, and the same in words.
+    /// The reason and the message if nothing new may be scheduled yet.
     waits: Option<(&'static str, String)>,
     snapshot: &'a Snapshot<'a>,
-    /// Whether replicas may go from one cluster to another just so.
+    /// Whether rebalancing may move the workload's replicas between clusters.
     movable: bool,
     now: Timestamp,
 }
 
 impl<'a> Scheduler<'a> {
-    /// Gathers what there is to ask about.
+    /// Collects the inputs that do not depend on the binding.
     pub fn new(snapshot: &'a Snapshot<'a>, facts: &Facts, now: Timestamp) -> Self {
         let mut pod = facts.pod.clone();
         if let Some(pod) = &mut pod {
@@ -78,7 +77,7 @@ impl<'a> Scheduler<'a> {
             let cells = &work.status.as_ref()?.cells;
             (!cells.is_empty()).then_some((cluster.as_str(), cells.as_slice()))
         });
-        // What has an identity or an end does not move, and where members scale by themselves they would undo it.
+        // Pods with an identity (StatefulSets) or an end (Jobs) do not move, and a member's own autoscaler would undo a move.
         let retained = facts.labels.get(well_known::RETAIN_REPLICAS_LABEL);
         let movable = ["Deployment", "ReplicaSet"].contains(&facts.kind.as_str());
         Self {
@@ -111,7 +110,7 @@ impl<'a> Scheduler<'a> {
         })
     }
 
-    /// Returns the fleet with only the taints that count for this binding.
+    /// Returns the fleet without the clusters whose taints would evict a new Work at once.
     fn fleet(&self, binding: &ResourceBinding) -> Cow<'a, [Arc<ClusterView>]> {
         let snapshot = self.snapshot;
         taint_eviction::lasting(
@@ -133,7 +132,7 @@ impl<'a> Scheduler<'a> {
         decision
     }
 
-    /// How what runs is spread, and up to `few` moves that make it better.
+    /// Evaluates the spread of the running pods, and proposes moves of up to `max_moves` replicas that improve it.
     pub fn balance(&self, binding: &ResourceBinding, few: u64) -> Balance {
         if !self.movable {
             return Balance::Unknown;

@@ -21,69 +21,69 @@ use crate::{
     skipped::SkippedNamespaces,
 };
 
-/// Everything that a decision about one template looks at, as it stands at one moment.
+/// The state that the planner reads for one template, at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct Snapshot<'a> {
-    /// The template; `None` when it is gone.
+    /// The template, or `None` if it was deleted.
     pub template: Option<&'a Value>,
-    /// The policy that claims it.
+    /// The policy that claims the template.
     pub claim: Option<Claim>,
-    /// The policy that claims it and cannot be read.
+    /// The name of the claiming policy, if that policy cannot be decoded.
     pub unread: Option<String>,
-    /// The bindings that need it where they are.
+    /// The bindings of the workloads that depend on the template.
     pub required_by: Vec<BindingSnapshot>,
-    /// What it inherits from them.
+    /// The settings that the template inherits from those bindings.
     pub inherited: Inherited,
     /// The clusters of the workloads that needed it and have been deleted.
     pub dependents_deleted_in: BTreeSet<String>,
     /// The namespaces that are not propagated.
     pub skipped: SkippedNamespaces,
-    /// The name of a new binding; `None`: Karmada's.
+    /// The name for a new binding. `None` selects Karmada's name.
     pub binding_name: Option<String>,
-    /// The clusters in which a Work of another template has Karmada's name for this one's.
+    /// The clusters in which another template's Work has the name that Karmada would give to this template's Work.
     pub work_name_taken: BTreeSet<String>,
     /// Why the control plane rejected the last write of a Work, by cluster.
     pub rejected: BTreeMap<String, String>,
-    /// The binding of that name.
+    /// The template's current binding.
     pub binding: Option<ResourceBinding>,
     /// The binding's Works, by cluster.
     pub works: BTreeMap<String, Work>,
-    /// The override policies that its policy waits for and that are not there.
+    /// The policy's `dependentOverrides` that do not exist.
     pub awaited: Vec<String>,
-    /// The override policies that select it, in the order in which they apply.
+    /// The override policies that select the template, in the order in which they apply.
     pub overrides: Vec<Arc<overrides::Policy>>,
     /// All clusters, sorted by name.
     pub fleet: &'a [Arc<ClusterView>],
-    /// What may be moved away.
+    /// The failover rules and the state of the eviction gate.
     pub failover: Situation,
-    /// Clusters that are not to be believed yet.
+    /// The clusters whose health reports do not count yet.
     pub returned: Returned,
     /// The topology spread constraints of workloads that have none.
     pub defaults: Arc<Defaults>,
-    /// A Service selects its pods.
+    /// Whether a Service selects the workload's pods.
     pub served: bool,
-    /// How early its turn comes.
+    /// The template's scheduling priority.
     pub priority: Priority,
-    /// What other workloads hold.
+    /// The capacity reservations and affinity groups of the other workloads.
     pub others: Others,
-    /// Somebody wants to know how the decision comes about.
+    /// Whether the scheduler records an explanation of its decision.
     pub accounted: bool,
 }
 
-/// What the policy says of a template's priority.
+/// The scheduling priority from a policy's `schedulePriority`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Priority {
-    /// Nothing.
+    /// The policy names no PriorityClass.
     #[default]
     Unset,
-    /// That of a class.
+    /// The value of the PriorityClass.
     Of(i32),
-    /// That of a class which is not there.
+    /// The name of a PriorityClass that does not exist.
     NoClass(String),
 }
 
 impl Priority {
-    /// The higher, the earlier.
+    /// Returns the priority, by default 0. Higher priorities are reconciled first.
     pub fn value(&self) -> i32 {
         match self {
             Self::Of(value) => *value,
@@ -92,7 +92,7 @@ impl Priority {
     }
 }
 
-/// The place of a cluster in a fleet that is sorted by name.
+/// Looks up a cluster in a fleet that is sorted by name.
 pub(super) fn find<'a>(fleet: &'a [Arc<ClusterView>], name: &str) -> Option<&'a ClusterView> {
     fleet
         .binary_search_by(|cluster| cluster.name.as_str().cmp(name))

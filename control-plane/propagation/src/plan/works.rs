@@ -1,4 +1,4 @@
-//! The Works that follow from a binding: which are made, changed and taken away.
+//! Plans which Works of a binding to create, update and delete.
 
 use std::{borrow::Cow, collections::BTreeSet};
 
@@ -24,11 +24,11 @@ use crate::{
     work::Slot,
 };
 
-/// What has to be done about the Works.
+/// The planned writes to a binding's Works, and the resulting delivery state.
 pub(super) struct Works {
     pub steps: Vec<Step>,
     pub delivery: Delivery,
-    /// In how many seconds to look again.
+    /// The seconds after which to reconcile again.
     pub next: Option<i64>,
 }
 
@@ -82,19 +82,19 @@ pub(super) fn works_of(
     let unique = names::unique_name(group, &resource.kind, &resource.namespace, &resource.name);
     let is_usual_valid = names::is_valid(&usual);
     let waits = graceful_eviction::waits_for_purge(&binding.spec, scene, rules);
-    // For hundreds of clusters it is the same.
+    // Prune once, because the result is the same for hundreds of clusters.
     let mut pruned = template.clone();
     prune(&mut pruned);
     for &cluster in &targets {
         let standing = snapshot.works.get(cluster);
-        // What is on its way out stays as it is until it goes; where the old copy goes first, new ones wait.
+        // A Work that is being evicted is not updated. With `purgeMode: Directly`, new Works wait until the old one is gone.
         if !wanted.contains(cluster) || (waits && standing.is_none()) {
             continue;
         }
         let Some(view) = find(snapshot.fleet, cluster) else {
             continue;
         };
-        // One that is on its way out is made anew once it is gone; a cluster that is going gets none.
+        // A terminating Work is recreated once it is gone, and a terminating cluster gets none.
         if standing.is_some_and(|work| work.metadata.deletion_timestamp.is_some())
             || view.terminating
         {
@@ -120,7 +120,7 @@ pub(super) fn works_of(
         ) {
             Ok(work) => work,
             Err(error) => {
-                // What is there stays: rather an old copy than a wrong one.
+                // Keep the existing Work, because an outdated manifest is safer than a wrong one.
                 faults.insert(cluster.to_owned(), error.to_string());
                 continue;
             }
@@ -163,7 +163,7 @@ pub(super) fn works_of(
     }
 }
 
-/// The binding with the replicas that its copies are to have for now.
+/// Returns the binding with the temporary replica counts of a handover.
 fn asked<'a>(binding: &'a ResourceBinding, held: &Held) -> Cow<'a, ResourceBinding> {
     if held.copies.is_empty() {
         return Cow::Borrowed(binding);
@@ -177,7 +177,7 @@ fn asked<'a>(binding: &'a ResourceBinding, held: &Held) -> Cow<'a, ResourceBindi
     Cow::Owned(binding)
 }
 
-/// The clusters whose Works are about to be written.
+/// Returns the clusters whose Works are about to be created or updated.
 pub(super) fn unwritten(steps: &[Step]) -> BTreeSet<String> {
     let cluster = |step: &Step| match &step.action {
         Action::CreateWork { cluster, .. } | Action::UpdateWork { cluster, .. } => {

@@ -1,4 +1,4 @@
-//! Carries out what was decided, each write against the revision that the decision saw.
+//! Applies the actions of a plan. Updates are conditional on the revision that the planner saw, and deletions on the UID.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -77,7 +77,7 @@ impl Controller {
             .await
     }
 
-    /// Writes a Work. `standing` are the Works that the plan saw, by cluster.
+    /// Creates, updates or deletes a Work. `current` holds the Works that the planner saw, by cluster.
     pub(super) async fn act_on_work(
         &self,
         action: Action,

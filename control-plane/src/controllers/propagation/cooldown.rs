@@ -1,5 +1,5 @@
-//! Templates rest after a turn, for longer the longer it took: one that is in hundreds of clusters hears of every copy, and
-//! would else be looked at as a whole for each of them.
+//! Per-template cooldown: nine times the last planning time, at most 500 ms. Without it, each Work status update of a template
+//! in hundreds of clusters would trigger a full reconcile.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -8,30 +8,30 @@ use tokio::time::Instant;
 
 use super::index::TemplateKey;
 
-/// How many times as long as its turn a template rests.
+/// The cooldown as a multiple of the planning time.
 const SHARE: u32 = 9;
-/// Shorter rests are none: most templates never have any.
+/// Shorter cooldowns are skipped, so most templates never have one.
 const LEAST: Duration = Duration::from_millis(10);
 const MOST: Duration = Duration::from_millis(500);
 
-/// Until when templates rest.
+/// The end of each template's cooldown.
 #[derive(Default)]
 pub struct Rests(Mutex<HashMap<TemplateKey, Instant>>);
 
 impl Rests {
-    /// A turn took so long to decide.
+    /// Starts a template's cooldown after planning that took `took`.
     pub fn note(&self, key: &TemplateKey, took: Duration) {
         let rest = took.saturating_mul(SHARE).min(MOST);
         if rest >= LEAST {
             let now = Instant::now();
             let mut rests = self.0.lock();
-            // Of one that is gone nobody asks again.
+            // Drop expired entries here, because a deleted template is never looked up again.
             rests.retain(|_, until| *until > now);
             rests.insert(key.clone(), now + rest);
         }
     }
 
-    /// What is left of a template's rest.
+    /// Returns the remaining cooldown of a template.
     pub fn left(&self, key: &TemplateKey) -> Option<Duration> {
         let mut rests = self.0.lock();
         let left = rests.get(key)?.saturating_duration_since(Instant::now());
@@ -65,6 +65,6 @@ mod tests {
         let another = Key::new(Resource::new("apps", "deployments"), Some("shop"), "api");
         tokio::time::advance(MOST).await;
         rests.note(&another, ms(10));
-        assert_eq!(rests.0.lock().len(), 1, "the first is forgotten");
+        assert_eq!(rests.0.lock().len(), 1, "the expired entry is dropped");
     }
 }

@@ -1,4 +1,4 @@
-//! Which template needs which others, in memory.
+//! An in-memory index of the dependencies between templates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,14 +8,14 @@ use super::index::TemplateKey;
 
 type Sets = BTreeMap<TemplateKey, BTreeSet<TemplateKey>>;
 
-/// Both directions of it.
+/// Maps each template to its dependencies, and each dependency to its dependents.
 #[derive(Default)]
 pub struct Needs {
     known: RwLock<(Sets, Sets)>,
 }
 
 impl Needs {
-    /// What a template needs from now on. Returns those for which that is a change.
+    /// Replaces the dependencies of a template. Returns those that were added or removed.
     pub fn set(
         &self,
         dependent: &TemplateKey,
@@ -53,7 +53,7 @@ impl Needs {
         before.symmetric_difference(needs).cloned().collect()
     }
 
-    /// What a template needs.
+    /// Returns the dependencies of a template.
     pub fn of(&self, dependent: &TemplateKey) -> BTreeSet<TemplateKey> {
         self.known
             .read()
@@ -63,7 +63,7 @@ impl Needs {
             .unwrap_or_default()
     }
 
-    /// The templates that need it.
+    /// Returns the templates that depend on a template.
     pub fn dependents(&self, needed: &TemplateKey) -> BTreeSet<TemplateKey> {
         self.known.read().1.get(needed).cloned().unwrap_or_default()
     }

@@ -18,7 +18,7 @@ use serde_json::Value;
 
 use super::{Controller, decode, index::TemplateKey};
 
-/// What the dependents of a template ask of it.
+/// The workloads that depend on a template, and the settings that it inherits from them.
 #[derive(Default)]
 pub(super) struct Dependents {
     pub required_by: Vec<BindingSnapshot>,
@@ -29,13 +29,13 @@ pub(super) struct Dependents {
     pub rollouts: BTreeSet<TemplateKey>,
 }
 
-/// The store's name for CRDs.
+/// Returns the store's resource for CRDs.
 pub(super) fn crds() -> Resource {
     Resource::new("apiextensions.k8s.io", "customresourcedefinitions")
 }
 
 impl Controller {
-    /// Returns the templates that a template takes along, as its policy says, or said last.
+    /// Returns a template's dependencies if `propagateDeps` is set in its policy or, without a policy, in its binding.
     pub(super) fn needs_of(
         &self,
         template: Option<&Value>,
@@ -61,7 +61,7 @@ impl Controller {
             .collect()
     }
 
-    /// Returns the dependents of a template. Those that its binding `standing` lists are read too: after a start the index of
+    /// Returns the dependents of a template. Those that its binding `current` lists are read too: after a start the index of
     /// dependencies is incomplete, and a former dependent may still have old pods.
     pub(super) fn dependents(
         &self,

@@ -1,5 +1,5 @@
-//! Tells people of decisions and moves, in events of the binding and of its template; and of override policies that do not
-//! fit, in events of these.
+//! Records scheduling and eviction Events on a binding and its template, and Events on ClusterOverridePolicies that fail on a
+//! Namespace.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ impl Controller {
             .tell(&self.client, &self.events, moves, &about)
             .await;
         let Some(news) = news else { return };
-        // That all is well is said where somebody looks for it; what is wrong, at the template too.
+        // Success is recorded on the binding only. A failure is recorded on the template too.
         let about = if news.scheduled { &about[..1] } else { &about };
         for about in about {
             let note = Note {
@@ -65,13 +65,13 @@ impl Controller {
             };
             let written = note.write_in(&self.client, &self.events, about.namespace, clock::now());
             if let Err(failure) = written.await {
-                tracing::warn!(about = about.name, error = %failure.message, "cannot write an event");
+                tracing::warn!(about = about.name, error = %failure.message, "failed to record an event");
             }
         }
     }
 
-    /// Says at cluster-wide override policies that they do not fit a namespace: once, until the policy changes. A policy
-    /// that selects everything meets all of them, in every cluster.
+    /// Records an Event on each ClusterOverridePolicy that fails on a Namespace, but only once until the policy changes. A policy
+    /// without selectors may fail on every Namespace in every cluster.
     pub(super) async fn tell_misfits(&self, namespace: &str, misfits: &[Misfit]) {
         for misfit in misfits {
             let name = misfit.error.policy.as_str();
@@ -86,14 +86,15 @@ impl Controller {
                 continue;
             };
             let so = if misfit.left_out {
-                "goes there without it"
+                "is delivered without this policy"
             } else {
-                "does not come there, or stays as it is"
+                "is not created or updated there"
             };
             let Misfit { cluster, error, .. } = misfit;
             let why = &error.fault;
-            let message =
-                format!("it does not fit namespace {namespace} in {cluster}, which {so}: {why}");
+            let message = format!(
+                "Failed to override Namespace {namespace} for {cluster}, so it {so}: {why}"
+            );
             let note = Note {
                 api_version: &kind.api_version(),
                 kind: kind.kind,
@@ -107,12 +108,12 @@ impl Controller {
             };
             let written = note.write(&self.client, &self.events, clock::now());
             if let Err(failure) = written.await {
-                tracing::warn!(policy = name, error = %failure.message, "cannot write an event");
+                tracing::warn!(policy = name, error = %failure.message, "failed to record an event");
             }
         }
     }
 
-    /// Whether nobody was told yet that a cluster-wide override policy, as it is now, does not fit. From now on somebody was.
+    /// Marks the current version of a ClusterOverridePolicy as reported. Returns whether it was not marked before.
     fn is_untold(&self, name: &str) -> bool {
         let policies = self.overrides.in_namespace("");
         let Some(policy) = policies.iter().find(|policy| policy.name == name) else {

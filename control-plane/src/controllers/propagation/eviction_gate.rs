@@ -1,4 +1,4 @@
-//! The shell of failover: what decisions are told of the moment, the rate limit, and what people are told.
+//! The stateful part of failover: the warm-up after a start, the unhealthy-fleet threshold, the rate limit, and Events.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::eviction_metrics::Metrics;
 use crate::{cache::fleet::Fleet, clock, clock::Stopwatch, controllers::event::Note};
 
-/// An object that is spoken of.
+/// The object that an Event is recorded on.
 #[derive(Clone, Copy, Debug)]
 pub struct About<'a> {
     pub api_version: &'a str,
@@ -26,12 +26,12 @@ pub struct About<'a> {
     pub uid: &'a str,
 }
 
-/// Watches over what begins.
+/// Decides when evictions may start.
 pub struct Guard {
     knobs: Knobs,
     fleet: Arc<Fleet>,
     limiter: Mutex<Limiter<Key>>,
-    /// Since the controllers began.
+    /// The time since the controllers started.
     stopwatch: Stopwatch,
     metrics: Metrics,
 }
@@ -48,7 +48,7 @@ impl Guard {
         }
     }
 
-    /// The rules and the gate, and after how long to ask again where that is known.
+    /// Returns the failover rules and the gate's state, and the remaining warm-up time if there is any.
     pub fn situation(&self) -> (Situation, Option<Duration>) {
         let rules = self.knobs.rules;
         let mut gate = Gate::Open;
@@ -68,7 +68,7 @@ impl Guard {
         (Situation { rules, gate }, again)
     }
 
-    /// Those of these clusters whose reports are not to be believed yet.
+    /// Returns those of the clusters whose health reports do not count yet.
     pub fn returned<'a>(&self, clusters: impl Iterator<Item = &'a String>) -> Returned {
         let left = |passed: Duration| {
             let left = self.knobs.settling.saturating_sub(passed);
@@ -85,7 +85,7 @@ impl Guard {
         }
     }
 
-    /// Whether a template may begin to leave a cluster now, or else after how long to ask again.
+    /// Admits a template's eviction, or returns how long to wait before the next try.
     pub fn ask(&self, template: &Key) -> Result<(), Duration> {
         let mut limiter = self.limiter.lock();
         let answer = limiter.ask(template, self.stopwatch.read());
@@ -94,7 +94,7 @@ impl Guard {
         answer
     }
 
-    /// A template that has nothing to begin.
+    /// Removes a template that has nothing to evict from the rate limiter's queue.
     pub fn withdraw(&self, template: &Key) {
         let mut limiter = self.limiter.lock();
         if limiter.waiting() > 0 {
@@ -104,7 +104,7 @@ impl Guard {
         }
     }
 
-    /// Counts what happened, and tells of it in events of the objects that it is about.
+    /// Counts and logs each eviction event, and records it on the given objects.
     pub async fn tell(
         &self,
         client: &Client,
@@ -139,7 +139,7 @@ impl Guard {
                 };
                 let written = note.write_in(client, events, about.namespace, clock::now());
                 if let Err(failure) = written.await {
-                    tracing::warn!(about = about.name, error = %failure.message, "cannot write an event");
+                    tracing::warn!(about = about.name, error = %failure.message, "failed to record an event");
                 }
             }
         }
@@ -151,28 +151,28 @@ fn said(moved: &Move) -> String {
         cluster, message, ..
     } = moved;
     let what = match moved.what {
-        What::Begun => "Moving away from",
+        What::Begun => "Evicting from cluster",
         What::Ended(evenkeel_propagation::failover::graceful_eviction::End::Replaced) => {
-            "All copies are healthy without"
+            "All replacements are healthy; evicted from cluster"
         }
         What::Ended(evenkeel_propagation::failover::graceful_eviction::End::TimedOut) => {
-            "The time is over for the old copy in"
+            "Grace period expired; evicted from cluster"
         }
         What::Ended(evenkeel_propagation::failover::graceful_eviction::End::Purged) => {
-            "The old copy went first from"
+            "Evicted with purgeMode Directly from cluster"
         }
         What::Ended(evenkeel_propagation::failover::graceful_eviction::End::Released) => {
-            "The copy that was kept is let go in"
+            "suppressDeletion is false; evicted from cluster"
         }
         What::Ended(evenkeel_propagation::failover::graceful_eviction::End::ClusterGone) => {
-            "Gone is the cluster"
+            "Eviction ended with the deletion of cluster"
         }
-        What::CalledOff => "Staying after all in",
-        What::Held => "It should leave",
-        What::Rebalance(Stage::Begun) => "Moving some replicas away from",
-        What::Rebalance(Stage::Done) => "Some replicas have moved away from",
-        What::Rebalance(Stage::CalledOff) => "No replicas move away from",
-        What::Rebalance(Stage::Held) => "Replicas are not spread well over",
+        What::CalledOff => "Cancelled the eviction from cluster",
+        What::Held => "Eviction is due from cluster",
+        What::Rebalance(Stage::Begun) => "Rebalancing replicas away from",
+        What::Rebalance(Stage::Done) => "Rebalanced replicas away from",
+        What::Rebalance(Stage::CalledOff) => "Cancelled rebalancing away from",
+        What::Rebalance(Stage::Held) => "Cannot rebalance replicas across",
     };
     format!("{what} {cluster}: {message}")
 }

@@ -1,4 +1,4 @@
-//! Failover in numbers.
+//! Prometheus metrics of failover and rebalancing.
 
 use evenkeel_propagation::failover::{
     APPLICATION_REASON, PLACEMENT_REASON, SPREAD_REASON, TAINT_REASON, eviction::Move,
@@ -15,7 +15,7 @@ struct ByReason {
     outcome: &'static str,
 }
 
-/// What is counted.
+/// The `evenkeel_failover_*` metrics.
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
     moves: Family<ByReason, Counter>,
@@ -28,28 +28,28 @@ impl Metrics {
     pub fn register(&self, registry: &mut Registry) {
         registry.register(
             "evenkeel_failover_moves",
-            "Copies of workloads that were to leave a cluster, by why and by what became of it: Evicting, Evicted, EvictedLate, Purged, Released, ClusterGone, EvictionCalledOff, EvictionHeld; and replicas that move for their spread: Rebalancing, Rebalanced, RebalanceCalledOff, RebalanceHeld",
+            "Eviction and rebalancing events, by reason and outcome. Outcomes of evictions: Evicting, Evicted, EvictedLate, Purged, Released, ClusterGone, EvictionCalledOff, EvictionHeld. Outcomes of rebalancing: Rebalancing, Rebalanced, RebalanceCalledOff, RebalanceHeld",
             self.moves.clone(),
         );
         registry.register(
             "evenkeel_failover_enabled",
-            "Whether failover is switched on",
+            "1 if failover is enabled (--failover), otherwise 0",
             self.enabled.clone(),
         );
         registry.register(
             "evenkeel_failover_braked",
-            "Whether so many clusters are not Ready at once that nothing is taken away from them",
+            "1 while evictions from clusters that are not Ready are paused because too many are not Ready, otherwise 0",
             self.braked.clone(),
         );
         registry.register(
             "evenkeel_failover_waiting",
-            "Templates that wait for the rate limit before they leave a cluster",
+            "Resource templates waiting for the eviction rate limit (--failover-interval)",
             self.waiting.clone(),
         );
     }
 
     pub(crate) fn moved(&self, moved: &Move) {
-        // Tasks can be written by hand, with any reason.
+        // Users can write eviction tasks with any reason, so unknown reasons share one label value.
         let known = [
             TAINT_REASON,
             APPLICATION_REASON,

@@ -1,4 +1,4 @@
-//! The kinds of explanations: made by the same decision as the placement, whenever somebody reads them.
+//! Serves placement explanations as virtual resources. Each read runs the scheduler without writing anything.
 
 use std::sync::{Arc, Weak};
 
@@ -23,7 +23,7 @@ use super::{Controller, decode, index::TemplateKey};
 use crate::clock;
 
 impl Controller {
-    /// The kinds by which people ask why.
+    /// Returns the namespaced and the cluster-scoped explanation kind.
     pub fn explanations(self: &Arc<Self>) -> [Kind; 2] {
         let of = |bindings: &Kind| {
             Arc::new(Explanations {
@@ -35,7 +35,7 @@ impl Controller {
         evenkeel_kinds::explanations(of(&self.kinds.bindings), of(&self.kinds.cluster_bindings))
     }
 
-    /// Whoever watches why a template is where it is looks again.
+    /// Notifies the watchers of explanations that a template's explanation may have changed.
     pub(super) fn explained_anew(&self, key: &TemplateKey) {
         if self.explained.is_watched()
             && let Some(kind) = self.registry.table().find_resource(&key.resource)
@@ -54,7 +54,7 @@ impl Controller {
             ..ExplanationStatus::default()
         };
         let Some(key) = self.index.template_of(object, &table) else {
-            return Ok(Some(shown(&standing, &nothing("its kind is not served"))));
+            return Ok(Some(shown(&standing, &nothing("unknown template kind"))));
         };
         let Some(kind) = table.find_resource(&key.resource) else {
             return Ok(None);
@@ -88,7 +88,7 @@ impl Controller {
                 explain::add_problems(&mut status, &problems);
                 status
             }
-            None => nothing("no policy claims the template, and nothing needs it"),
+            None => nothing("no policy claims the template, and no workload depends on it"),
         };
         Ok(Some(shown(&standing, &status)))
     }
@@ -106,7 +106,7 @@ fn shown(binding: &ResourceBinding, status: &ExplanationStatus) -> Value {
     })
 }
 
-/// Explains bindings of one scope.
+/// Derives explanations from ResourceBindings or from ClusterResourceBindings.
 struct Explanations {
     controller: Weak<Controller>,
     bindings: Resource,
@@ -126,14 +126,14 @@ impl Derivation for Explanations {
         controller
             .explain(source)
             .unwrap_or_else(|failure| {
-                tracing::warn!(binding = ?source.key, error = %failure.message, "cannot explain");
+                tracing::warn!(binding = ?source.key, error = %failure.message, "failed to explain a placement");
                 None
             })
             .into_iter()
             .collect()
     }
 
-    /// The template, its policies, its copies and the fleet have a say in them.
+    /// An explanation also changes with the template, its policies, its Works and the fleet.
     fn surroundings(&self) -> Option<&Surroundings> {
         Some(&self.surroundings)
     }

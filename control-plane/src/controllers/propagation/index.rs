@@ -1,4 +1,4 @@
-//! Which template a binding or a Work belongs to, and where a template has Works.
+//! Maps bindings and Works to their templates, and templates to the clusters that have their Works.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -11,11 +11,10 @@ use evenkeel_store::{Key, Object, Resource};
 use parking_lot::RwLock;
 use serde::Deserialize;
 
-/// A template by its key in the store.
+/// The store key of a resource template.
 pub type TemplateKey = Key;
 
-/// What is known of who belongs to whom. Everything in it can be derived from the objects; it saves looking through all
-/// of them.
+/// An in-memory index of bindings and Works. It can be rebuilt from the stored objects, and avoids scanning them.
 #[derive(Default)]
 pub struct Index {
     inner: RwLock<Inner>,
@@ -23,14 +22,14 @@ pub struct Index {
 
 #[derive(Default)]
 struct Inner {
-    /// By the path of the binding (and whether it is cluster-scoped: it has no slash then).
+    /// The template of each binding, by the binding's path. The path of a ClusterResourceBinding has no slash.
     bindings: HashMap<Arc<str>, TemplateKey>,
-    /// By the name of the Work and its cluster: its template. Works of one name may belong to different templates.
+    /// The template of each Work, by Work name and cluster. Works of the same name may belong to different templates.
     works: HashMap<Arc<str>, BTreeMap<Arc<str>, TemplateKey>>,
 }
 
 impl Index {
-    /// The template of a binding, which may be gone.
+    /// Returns the key of a binding's template, which may have been deleted.
     pub fn template_of(&self, object: &Object, table: &Table) -> Option<TemplateKey> {
         if let Some(known) = self.inner.read().bindings.get(&object.key.path) {
             return Some(known.clone());
@@ -39,7 +38,7 @@ impl Index {
         binding.spec.resource.key(table)
     }
 
-    /// A binding that is there.
+    /// Records a binding and returns its template.
     pub fn put_binding(&self, object: &Object, table: &Table) -> Option<TemplateKey> {
         if let Some(known) = self.inner.read().bindings.get(&object.key.path) {
             return Some(known.clone());
@@ -52,12 +51,12 @@ impl Index {
         Some(template)
     }
 
-    /// A binding that is gone.
+    /// Removes a binding and returns its template.
     pub fn remove_binding(&self, path: &str) -> Option<TemplateKey> {
         self.inner.write().bindings.remove(path)
     }
 
-    /// A Work that is there; `None` when it is not one of a template of ours.
+    /// Records a Work and returns the template that its manifest names, if there is one.
     #[deprecated = "use `put_bound_work`, which follows a renamed manifest to its template"]
     pub fn put_work(&self, object: &Object, table: &Table) -> Option<TemplateKey> {
         self.put_bound_work(object, table, |_| None)
@@ -78,7 +77,7 @@ impl Index {
             return Some(template.clone());
         }
         let work: SlimWork = serde_json::from_slice(&object.json).ok()?;
-        // A ClusterOverridePolicy may have renamed the manifest, so the binding knows better.
+        // A ClusterOverridePolicy may have renamed the manifest, so the binding's reference takes precedence.
         let binding = work.metadata.binding().and_then(|key| read(&key));
         let bound = binding.and_then(|binding| self.template_of(&binding, table));
         let template = bound.or_else(|| {
@@ -97,7 +96,7 @@ impl Index {
         Some(template)
     }
 
-    /// A Work that is gone.
+    /// Removes a Work and returns its template.
     pub fn remove_work(&self, key: &Key) -> Option<TemplateKey> {
         let cluster = names::cluster_of_namespace(key.namespace()?)?;
         let mut inner = self.inner.write();
@@ -109,21 +108,21 @@ impl Index {
         template
     }
 
-    /// The clusters that have a Work of this name.
+    /// Returns the clusters that have a Work of this name.
     pub fn clusters(&self, work: &str) -> Vec<Arc<str>> {
         let inner = self.inner.read();
         let clusters = inner.works.get(work).into_iter().flat_map(BTreeMap::keys);
         clusters.cloned().collect()
     }
 
-    /// Whether a cluster has a Work of this name.
+    /// Returns whether a cluster has a Work of this name.
     pub fn has(&self, work: &str, cluster: &str) -> bool {
         let inner = self.inner.read();
         let known = inner.works.get(work);
         known.is_some_and(|clusters| clusters.contains_key(cluster))
     }
 
-    /// The templates that have a Work in a cluster.
+    /// Returns the templates that have a Work in a cluster.
     pub fn held_by(&self, cluster: &str) -> Vec<TemplateKey> {
         let inner = self.inner.read();
         let works = inner.works.values();
@@ -147,7 +146,7 @@ impl Index {
         first
     }
 
-    /// Every template that has a binding.
+    /// Returns every template that has a binding.
     pub fn bound(&self) -> Vec<TemplateKey> {
         self.inner.read().bindings.values().cloned().collect()
     }
@@ -163,7 +162,7 @@ struct SlimBindingSpec {
     resource: Reference,
 }
 
-/// How a binding names its template.
+/// A binding's reference to its template.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 #[derive(Default)]
@@ -175,7 +174,7 @@ struct Reference {
 }
 
 impl Reference {
-    /// The key of what is named; `None` when no such kind is served.
+    /// Returns the key of the referenced object, or `None` if its kind is not served.
     fn key(&self, table: &Table) -> Option<TemplateKey> {
         let group = self
             .api_version

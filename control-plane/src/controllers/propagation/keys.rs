@@ -15,11 +15,11 @@ use evenkeel_store::Key;
 
 use super::{Controller, decode, index::TemplateKey};
 
-/// Where a template's binding and Works are.
+/// The kind and key of a template's binding, and the possible names of its Works.
 pub(super) struct Place {
     pub kind: Arc<Kind>,
     pub binding: Key,
-    /// Karmada's name for its Works.
+    /// The name that Karmada would give to the Works.
     usual_work: String,
     unique: String,
 }

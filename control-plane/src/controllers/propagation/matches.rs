@@ -1,4 +1,4 @@
-//! What selects a template beside its policy: override policies, and the Services of its pods.
+//! Finds the override policies that select a template, and the Services that select its pods.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ struct ServiceSpec {
 }
 
 impl Controller {
-    /// The override policies that a policy waits for and that are not there: those of its own namespace, or cluster-wide.
+    /// Returns the policy's `dependentOverrides` that do not exist. They are looked up in the policy's own scope.
     pub(super) fn awaited(&self, claim: &Claim) -> Vec<String> {
         let wanted = &claim.spec.dependent_overrides;
         if wanted.is_empty() {
@@ -40,13 +40,13 @@ impl Controller {
             .collect()
     }
 
-    /// The override policies that select a template, in their order.
+    /// Returns the override policies that select a template, in the order in which they apply.
     pub(super) fn overriding(&self, facts: &Facts) -> Vec<Arc<overrides::Policy>> {
         let policies = self.overrides.in_namespace(&facts.namespace);
         overrides::in_order(policies, facts.selectable())
     }
 
-    /// Whether a Service selects its pods, where default topology spread constraints depend on that.
+    /// Returns whether a Service selects the template's pods. It is checked only if default spread constraints depend on it.
     pub(super) fn is_served(&self, facts: &Facts, claim: &Claim) -> bool {
         let placement = &claim.spec.placement;
         let asks = placement.inherit_topology_spread_constraints

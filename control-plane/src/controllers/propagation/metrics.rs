@@ -1,4 +1,4 @@
-//! Placement and delivery in numbers, stage by stage.
+//! Prometheus metrics of the propagation controller.
 
 use std::time::Duration;
 
@@ -13,16 +13,16 @@ struct ByStage {
     stage: Stage,
 }
 
-/// What a template goes through in its turn.
+/// A stage of reconciling one template.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, Hash, prometheus_client::encoding::EncodeLabelValue,
 )]
 pub enum Stage {
-    /// The policy that claims it, what it needs, its Works, the fleet.
+    /// Reading the policy, the dependencies, the Works and the fleet.
     Read,
-    /// Candidates, groups, replicas, failover, copies.
+    /// Planning: scheduling, failover and rendering the Works.
     Decide,
-    /// What was decided, to the store.
+    /// Writing the plan to the store.
     Write,
 }
 
@@ -36,16 +36,16 @@ struct ByAction {
     action: &'static str,
 }
 
-/// What is counted.
+/// The `evenkeel_propagation_*` and `evenkeel_placement_*` metrics.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     pub(super) turns: Counter,
     seconds: Family<ByStage, Histogram>,
     decisions: Family<ByOutcome, Counter>,
     writes: Family<ByAction, Counter>,
-    /// Templates that wait for their turn.
+    /// The depth of the work queue.
     pub(super) due: Gauge,
-    /// Templates that wait for room, or for what their policy names.
+    /// The templates that wait for capacity, or for an object that their policy names.
     pub(super) waiting: Gauge,
 }
 
@@ -67,33 +67,33 @@ impl Metrics {
     pub fn register(&self, registry: &mut Registry) {
         registry.register(
             "evenkeel_propagation_turns",
-            "Times that a template was looked at: its policy, its clusters, its Works and their status",
+            "Reconciles of resource templates and namespaces by the propagation controller",
             self.turns.clone(),
         );
         registry.register_with_unit(
             "evenkeel_placement_stage",
-            "How long a template's turn takes, by stage: Read, Decide, Write",
+            "Duration of a resource template's reconcile, by stage: Read, Decide, Write",
             Unit::Seconds,
             self.seconds.clone(),
         );
         registry.register(
             "evenkeel_placement_decisions",
-            "Decisions, by the reason of the Scheduled condition: it tells which stage they ended at",
+            "Scheduling decisions, by outcome: the reason of the Scheduled condition",
             self.decisions.clone(),
         );
         registry.register(
             "evenkeel_placement_writes",
-            "Writes that decisions asked for, by what they are",
+            "Attempted writes of bindings, Works and template statuses, by action",
             self.writes.clone(),
         );
         registry.register(
             "evenkeel_placement_due",
-            "Templates that wait for their turn",
+            "Resource templates in the propagation controller's work queue",
             self.due.clone(),
         );
         registry.register(
             "evenkeel_placement_waiting",
-            "Templates that wait for room, or for something that their policy names",
+            "Resource templates waiting for cluster capacity, a dependent override policy or a PriorityClass",
             self.waiting.clone(),
         );
     }

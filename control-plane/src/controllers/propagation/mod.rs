@@ -1,6 +1,6 @@
-//! Carries out what is decided for templates: [`watches`] marks those that a change concerns, [`snapshot`] reads what a decision
-//! looks at, [`reservations`] keeps account of what was given away, [`unschedulable`] of who wants some, [`apply`] writes, [`events`] says so;
-//! [`cooldown`] keeps large ones from taking all the time. [`notices`] records events about problems.
+//! The propagation controller. `watches` enqueues the templates that a change affects. A reconcile reads a `snapshot`, plans
+//! with `evenkeel_propagation` while `reservations` tracks the assigned capacity, writes the plan in `apply`, and records Events
+//! in `events` and `notices`. `unschedulable` offers freed capacity by priority, and `cooldown` throttles large templates.
 
 mod apply;
 mod cooldown;
@@ -68,14 +68,14 @@ use self::{
 use super::cluster::controller::Kinds;
 use crate::{cache::fleet::Fleet, clock, clock::Stopwatch};
 
-/// Templates that are seen to at a time.
+/// The number of templates that are reconciled concurrently.
 const CONCURRENCY: usize = 32;
-/// Writes for one template that are under way at a time: they share group commits.
+/// The number of concurrent writes for one template. They share the store's group commits.
 const WRITES: usize = 64;
-/// When what was decided upon had changed by the time of the write.
+/// The delay before a template is reconciled again after a write conflict.
 const OVERTAKEN: Duration = Duration::from_millis(50);
 
-/// Brings templates to clusters.
+/// Propagates resource templates to member clusters.
 pub struct Controller {
     store: Store,
     client: Client,
@@ -99,22 +99,22 @@ pub struct Controller {
     /// The objects that members kept, until an event has named them.
     left_behind: Mutex<HashMap<TemplateKey, Vec<LeftBehind>>>,
     queue: WorkQueue<TemplateKey>,
-    /// What bindings hold of the fleet beside what it reports.
+    /// The capacity that bindings have reserved and that the clusters' reports do not show yet.
     occupancy: Mutex<Occupancy<TemplateKey>>,
     stopwatch: Stopwatch,
-    /// Those that have replicas without a place and wait for room, and those that wait for override policies.
+    /// The templates that wait for capacity, for override policies or for a PriorityClass.
     waiting: Mutex<Waiting<TemplateKey>>,
-    /// Rings when somebody gives way to others.
+    /// Notified when a template yields capacity to one of higher priority.
     gave_way: Notify,
-    /// A decision found room taken that no report shows: it may come back without a change of the fleet.
+    /// Whether a decision saw reserved capacity. Reservations can expire without a change of the fleet.
     reserved: AtomicBool,
-    /// The kinds of templates that are followed, as they were last served: what is left of a kind that went needs them.
+    /// The watched template kinds, as they were last served. A kind that was removed is still needed to clean up its bindings.
     templates: RwLock<HashMap<Resource, Arc<Kind>>>,
-    /// Cluster-wide override policies of which people were told that they do not fit, by name, as they were then.
+    /// The ClusterOverridePolicies whose failure on a Namespace was reported, by name, in the version that was reported.
     misfits: Mutex<HashMap<String, Weak<overrides::Policy>>>,
     /// Whether the informers have delivered the objects that existed at the start.
     synced: AtomicBool,
-    /// Who watches explanations hears there of what has a say in them.
+    /// Notifies the watchers of explanations when an input of the scheduler changes.
     explained: Arc<Surroundings>,
 }
 
@@ -156,11 +156,11 @@ impl evenkeel_runtime::Controller for Controller {
             Ok(None) => ReconcileResult::Done,
             Ok(Some(after)) => ReconcileResult::RequeueAfter(after),
             Err(failure) if failure.reason == "Conflict" => {
-                tracing::debug!(template = ?key, error = %failure.message, "overtaken");
+                tracing::debug!(template = ?key, error = %failure.message, "write conflict, requeueing");
                 ReconcileResult::RequeueAfter(OVERTAKEN)
             }
             Err(failure) => {
-                tracing::warn!(template = ?key, error = %failure.message, "cannot propagate");
+                tracing::warn!(template = ?key, error = %failure.message, "failed to propagate a template");
                 ReconcileResult::Failed
             }
         }
@@ -229,33 +229,33 @@ impl Controller {
         }
     }
 
-    /// With topology spread constraints for workloads that have none.
+    /// Sets the topology spread constraints for workloads that have none.
     #[must_use]
     pub fn with_defaults(mut self, defaults: Defaults) -> Self {
         self.defaults = Arc::new(defaults);
         self
     }
 
-    /// With other namespaces that are not propagated.
+    /// Sets the namespaces that are not propagated.
     #[must_use]
     pub fn with_skipped_namespaces(mut self, skipped: SkippedNamespaces) -> Self {
         self.skipped = skipped;
         self
     }
 
-    /// Whether everything has been read once. Nothing is decided before.
+    /// Returns whether the informers have synced. Nothing is reconciled before that.
     pub fn is_synced(&self) -> bool {
         self.synced.load(Ordering::Acquire)
     }
 
-    /// Counts there.
+    /// Sets the metrics that the controller updates.
     #[must_use]
     pub fn with_metrics(mut self, metrics: Metrics) -> Self {
         self.metrics = metrics;
         self
     }
 
-    /// Remembers whether a template waits for room, or for override policies.
+    /// Records whether a template waits for capacity or for an object that its policy names, and updates the gauges.
     fn note_waiting(&self, key: &TemplateKey, priority: i32, binding: Option<&ResourceBinding>) {
         let conditions = binding
             .and_then(|binding| binding.status.as_ref())
@@ -279,7 +279,7 @@ impl Controller {
         self.metrics.due.set(count(self.queue.len()));
     }
 
-    /// Carries out what is decided; after how long to look again.
+    /// Plans one template and applies the plan. Returns the time after which to reconcile it again.
     async fn see_to(
         &self,
         kind: &Arc<Kind>,
@@ -355,12 +355,12 @@ impl Controller {
         if let Some(template) = snapshot.template.filter(|_| expired) {
             self.delete_template(kind, template).await?;
         }
-        // First, so that no agent has to wait for it.
+        // Deliver the Namespace first, so that no agent has to wait for it.
         self.bring_namespace(namespace, &steps).await?;
         let rejected = Mutex::new(BTreeMap::new());
         let written = all_of(steps, |step| {
             let action = step.action.name();
-            tracing::debug!(template = ?key, action, reason = step.reason, "propagation");
+            tracing::debug!(template = ?key, action, reason = step.reason, "applying action");
             self.metrics.writes(action);
             let cluster = match &step.action {
                 Action::CreateWork { cluster, .. } | Action::UpdateWork { cluster, .. } => {
@@ -384,10 +384,10 @@ impl Controller {
         self.report_rejections(key, &snapshot, rejected.into_inner())
             .await;
         if written.is_err() {
-            // What was not written takes no room.
+            // Release the capacity that was reserved for a binding that may not have been written.
             self.note_binding(key, self.locate(kind, key)?.1.as_ref());
         }
-        // A notice is new only once, so it must not be lost when the status is written and another write fails.
+        // A problem is new only once, so its Event must not be lost when the status is written and another write fails.
         for notice in &notices {
             self.notify(&snapshot, notice).await;
         }
@@ -408,12 +408,12 @@ impl Controller {
     }
 }
 
-/// Takes all steps of one decision. They are about different objects: one that fails does not keep back the others.
+/// Applies all actions of a plan concurrently. They concern different objects, so a failure does not stop the others.
 async fn all_of<F>(steps: Vec<Step>, take: impl FnMut(Step) -> F) -> Result<(), Failure>
 where
     F: Future<Output = Result<(), Failure>>,
 {
-    // Others get the processor between two: hundreds of Works for each of many templates would hold up requests for a second.
+    // Yield between actions. Otherwise hundreds of Works for each of many templates would delay API requests by a second.
     let steps =
         futures::stream::iter(steps.into_iter().enumerate()).then(|(at, step)| async move {
             if at > 0 {
@@ -433,7 +433,7 @@ fn decode<T: serde::de::DeserializeOwned>(json: &[u8]) -> Result<T, Failure> {
     serde_json::from_slice(json).map_err(|error| Failure::internal(error.to_string()))
 }
 
-/// The client writes the kind's own name and version over those of the shared type.
+/// Encodes an object. The client replaces its `apiVersion` and `kind` with those of the kind that it writes.
 fn encode<T: serde::Serialize>(object: &T) -> Result<Value, Failure> {
     serde_json::to_value(object).map_err(|error| Failure::internal(error.to_string()))
 }

@@ -1,4 +1,4 @@
-//! Namespaces are in members before what is in them.
+//! Reconciles Namespaces, and delivers each one to a member before the objects in it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,7 +21,7 @@ use serde_json::Value;
 
 use super::{Controller, all_of, decode};
 
-/// What of a binding says where it goes: there may be thousands in a namespace, with a long status each.
+/// The parts of a binding that name its clusters. A namespace may have thousands of bindings, each with a long status.
 #[derive(Deserialize)]
 struct Destination {
     metadata: Going,
@@ -35,8 +35,8 @@ struct Going {
 }
 
 impl Controller {
-    /// Brings a namespace to the clusters that a template in it is about to reach and that do not have it. Everything else is
-    /// for the namespace's own turn, which looks at all that is in it.
+    /// Creates the Namespace's Work in clusters that are about to get their first object in it. Updates and deletions are left
+    /// to the Namespace's own reconcile, which reads all of its bindings.
     pub(super) async fn bring_namespace(&self, name: &str, steps: &[Step]) -> Result<(), Failure> {
         if !namespaces::is_propagated(name, &self.skipped) {
             return Ok(());
@@ -57,7 +57,7 @@ impl Controller {
         self.write_namespace(name, wanted, &BTreeMap::new()).await
     }
 
-    /// Brings a namespace to where its content goes, and takes it back from where that goes no more.
+    /// Delivers a Namespace to the clusters that need it, and deletes its Works in all others.
     pub(super) async fn see_to_namespace(&self, name: &str) -> Result<(), Failure> {
         if !namespaces::is_propagated(name, &self.skipped) {
             return Ok(());
@@ -78,7 +78,7 @@ impl Controller {
         self.write_namespace(name, wanted, &works).await
     }
 
-    /// What has to be written for a namespace that these clusters are to have, save those that are going.
+    /// Plans the Works of a Namespace for these clusters. Terminating clusters are left out.
     fn decide_namespace(
         &self,
         name: &str,
@@ -116,11 +116,11 @@ impl Controller {
                 namespace = name,
                 action = step.action.name(),
                 reason = step.reason,
-                "propagation"
+                "applying action"
             );
             let written = self.act_on_work(step.action, works);
             written.map(|outcome| match outcome {
-                // The turn of another template in it was faster.
+                // The reconcile of another template in this namespace created the Work first.
                 Err(failure) if failure.reason == "AlreadyExists" => Ok(()),
                 outcome => outcome,
             })
@@ -134,7 +134,7 @@ impl Controller {
         object.map(|object| decode(&object.json)).transpose()
     }
 
-    /// The clusters that get something of a namespace, or that its policy names.
+    /// Returns the clusters that get an object in a namespace, or that the Namespace's own policy selects.
     fn clusters_of_namespace(&self, name: &str) -> Result<BTreeSet<String>, Failure> {
         let scope = Scope::namespace(self.kinds.bindings.resource(), name);
         let listing = self

@@ -116,7 +116,7 @@ impl Controller {
                 Notice::warning(
                     "NamespaceSkipped",
                     &format!(
-                        "A policy selects it, but {}.",
+                        "A policy selects this object, but {}.",
                         skipped::explanation(namespace)
                     ),
                 )
@@ -136,7 +136,7 @@ impl Controller {
                 }
                 Notice::normal(
                     "NoPolicy",
-                    "No PropagationPolicy or ClusterPropagationPolicy selects it, so it runs in no cluster.",
+                    "No PropagationPolicy or ClusterPropagationPolicy selects this workload, so it runs in no cluster.",
                 )
             }
             _ => return None,

@@ -1,4 +1,4 @@
-//! Policies in memory, parsed once per change: those of one namespaced kind and of its cluster-wide twin.
+//! Caches the decoded policies of a namespaced kind and its cluster-wide counterpart. Each is decoded once per change.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -13,12 +13,12 @@ use evenkeel_store::{Event, EventKind, Object, Resource};
 use parking_lot::RwLock;
 use serde_json::Value;
 
-/// A kind of policy, reduced to what is looked at.
+/// A decoded policy that the cache can hold.
 pub trait Known: Sized + PartialEq {
-    /// The stores' names for the namespaced kind and the cluster-wide one.
+    /// Returns the store's resources for the namespaced kind and the cluster-wide kind.
     fn resources() -> [Resource; 2];
 
-    /// One that cannot be read is known too, as just that: it is not as if it was gone.
+    /// Decodes a policy. One that cannot be decoded is cached as such, so that it does not count as deleted.
     fn of(object: &Object) -> Self;
 }
 
@@ -75,10 +75,10 @@ impl Follower<policies::Policy> {
     }
 }
 
-/// Policies of one namespace, by name; the empty namespace holds the cluster-wide ones.
+/// Policies by namespace and name. The empty namespace holds the cluster-wide policies.
 type ByNamespace<T> = BTreeMap<String, BTreeMap<String, Arc<T>>>;
 
-/// All policies of a kind.
+/// All policies of one type.
 pub struct Follower<T> {
     known: RwLock<ByNamespace<T>>,
 }
@@ -92,7 +92,7 @@ impl<T> Default for Follower<T> {
 }
 
 impl<T: Known> Follower<T> {
-    /// Those that may concern something in a namespace: its own, and the cluster-wide ones. Empty: only these.
+    /// Returns the policies of a namespace and the cluster-wide policies. The empty namespace yields only the latter.
     pub fn in_namespace(&self, namespace: &str) -> Vec<Arc<T>> {
         let known = self.known.read();
         let own = known.get(namespace).filter(|_| !namespace.is_empty());
@@ -103,7 +103,7 @@ impl<T: Known> Follower<T> {
             .collect()
     }
 
-    /// Whether one of all is so.
+    /// Returns whether any policy satisfies the predicate.
     pub fn any(&self, is_so: impl Fn(&T) -> bool) -> bool {
         let known = self.known.read();
         let mut all = known.values().flat_map(BTreeMap::values);

@@ -1,5 +1,5 @@
-//! Keeps account of what bindings were given: whoever is decided on next has to know of it, whatever the clusters report
-//! meanwhile. And whose turn comes first.
+//! Schedules under the reservation lock, so that each decision sees the capacity that earlier ones assigned, even before the
+//! clusters report it. Also computes the priority of a template in the work queue.
 
 use std::{collections::HashMap, sync::atomic::Ordering, time::Duration};
 
@@ -19,13 +19,13 @@ use serde_json::Value;
 
 use super::{Controller, decode, index::TemplateKey, unschedulable::Room};
 
-/// After how long what was given away is in the clusters' reports.
+/// The time after which the clusters' reports are assumed to include reserved capacity.
 pub(super) const RELEASED: Duration = Duration::from_secs(REPORTED.unsigned_abs());
 
 impl Controller {
-    /// Decides, and notes in the same moment what that takes, so that the next decision knows. Others wait for that moment
-    /// alone: what was there before, and what follows from the decision, is looked at beside them. `changes`: the number of
-    /// the fleet's changes that the snapshot has seen. `None`: others have to look at the room first.
+    /// Plans a template and reserves its capacity atomically. Only scheduling holds the lock; interpreting and rendering do not.
+    /// `changes` is the fleet's change counter in the snapshot. Returns `None` if the template has to yield, because a
+    /// template of higher priority has not seen the free capacity yet.
     pub(super) fn decide(
         &self,
         key: &TemplateKey,
@@ -56,7 +56,7 @@ impl Controller {
         snapshot.others = occupancy.others(&held, namespace, groups.as_ref());
         let scheduled = plan::schedule(snapshot, &template);
         let placed = scheduled.map(|scheduled| plan::adjust_for_evictions(snapshot, scheduled));
-        // The account is shared with it: it is let go of before it is written.
+        // The snapshot shares the reservations. Drop that reference before they are modified.
         snapshot.others = Others::default();
         let next = placed.as_ref().map(|placed| &placed.binding);
         let standing = snapshot.binding.as_ref();
@@ -84,7 +84,7 @@ impl Controller {
         Some(plan::render_and_aggregate(snapshot, template, placed))
     }
 
-    /// Notes what a binding holds as it is in the store; `None`: it is gone.
+    /// Sets a template's reservation to that of its stored binding, or removes it if `binding` is `None`.
     pub(super) fn note_binding(&self, key: &TemplateKey, binding: Option<&ResourceBinding>) {
         let mut occupancy = self.occupancy.lock();
         let Some(binding) = binding else {
@@ -96,18 +96,18 @@ impl Controller {
         held_by(binding, |holding| occupancy.put(key, held, holding, moment));
     }
 
-    /// Seconds of a clock that nobody sets.
+    /// Returns the seconds of a monotonic clock.
     fn moment(&self) -> i64 {
         seconds(self.stopwatch.read())
     }
 
-    /// When a cluster's report of its room changed last, by the same clock.
+    /// Returns when a cluster's reported capacity last changed, on the same clock.
     fn reported(&self, cluster: &str) -> Option<i64> {
         let age = self.fleet.reported(cluster)?;
         Some(seconds(self.stopwatch.read().saturating_sub(age)))
     }
 
-    /// The higher, the earlier is its turn among those that wait for one.
+    /// Returns a template's priority in the work queue. Higher priorities are reconciled first.
     pub(super) fn rank(&self, key: &TemplateKey) -> i32 {
         if !self
             .policies
@@ -126,7 +126,7 @@ fn seconds(time: Duration) -> i64 {
     i64::try_from(time.as_secs()).unwrap_or(i64::MAX)
 }
 
-/// Whether a workload is to have replicas where it had fewer.
+/// Returns whether any cluster gets more replicas than it has in the current binding.
 fn takes_room(standing: Option<&ResourceBinding>, next: &ResourceBinding) -> bool {
     let before: HashMap<&str, i32> = standing
         .into_iter()
@@ -139,7 +139,7 @@ fn takes_room(standing: Option<&ResourceBinding>, next: &ResourceBinding) -> boo
     })
 }
 
-/// What a binding holds.
+/// Calls `record` with the replicas and requirements for which a binding reserves capacity.
 fn held_by<T>(binding: &ResourceBinding, note: impl FnOnce(&Holding<'_>) -> T) -> T {
     let spec = &binding.spec;
     let made = binding.status.as_ref();
@@ -154,7 +154,7 @@ fn held_by<T>(binding: &ResourceBinding, note: impl FnOnce(&Holding<'_>) -> T) -
             Copy {
                 cluster: &target.name,
                 replicas,
-                // What does not say how many it has, has all.
+                // An object that reports no replica count is assumed to have all of its replicas.
                 seen: seen.map_or(0, |seen| seen.unwrap_or(replicas)),
             }
         })

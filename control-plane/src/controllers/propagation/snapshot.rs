@@ -1,4 +1,4 @@
-//! Reads everything that a decision about one template looks at.
+//! Reads the planner's inputs for one template from the store and the caches.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use serde_json::Value;
 use super::{Controller, decode, index::TemplateKey, keys::Place};
 use crate::cache::fleet::Views;
 
-/// What was found.
+/// The inputs of one reconcile. It owns the data that the [`Snapshot`] borrows.
 pub(super) struct Found {
     pub template: Option<Value>,
     pub place: Place,
@@ -25,14 +25,14 @@ pub(super) struct Found {
     /// The workloads whose old pods still need the template.
     pub rollouts: std::collections::BTreeSet<TemplateKey>,
     pub fleet: Views,
-    /// The number of the fleet's changes that are in it.
+    /// The fleet's change counter at the time when `fleet` was read.
     pub changes: u64,
-    /// Everything else; the template and the fleet are to be put in.
+    /// The remaining inputs. The caller fills in the template and the fleet.
     pub rest: Snapshot<'static>,
 }
 
 impl Controller {
-    /// Everything as it stands now. Nothing is changed by looking.
+    /// Reads the current inputs for a template, without side effects.
     pub(super) fn find(&self, kind: &Arc<Kind>, key: &TemplateKey) -> Result<Found, Failure> {
         let template = match self.store.get(key) {
             Some(object) => Some(decode::<Value>(&object.json)?),
@@ -60,7 +60,7 @@ impl Controller {
         let priority = claim.as_ref().map(|claim| self.priority(claim));
         let works = self.works(&place)?;
         let dependents = self.dependents(key, template.as_ref(), binding.as_ref(), &works.own)?;
-        // Clusters without a Work have reported nothing of it.
+        // Only the clusters with a Work have health reports for this template.
         let returned = self.guard.returned(works.own.keys());
         let binding_name = Some(place.binding.name().to_owned());
         let (fleet, changes) = self.fleet.views();
@@ -94,7 +94,7 @@ impl Controller {
         })
     }
 
-    /// What the PriorityClass says that a policy names.
+    /// Looks up the PriorityClass that a policy names.
     pub(super) fn priority(&self, claim: &Claim) -> Priority {
         #[derive(Default, Deserialize)]
         #[serde(default)]
@@ -115,7 +115,7 @@ impl Controller {
     }
 }
 
-/// The store's name for PriorityClasses.
+/// Returns the store's resource for PriorityClasses.
 pub(super) fn priority_classes() -> Resource {
     Resource::new("scheduling.k8s.io", "priorityclasses")
 }

@@ -1,7 +1,7 @@
-//! Who waits for room, and that nobody takes freed room before those of higher priority have looked at it.
+//! Tracks the templates that wait for capacity, and offers freed capacity to higher priorities first.
 //!
-//! Turns begin in the order of priority, but not only room that is freed gives somebody a turn. Whoever would take room
-//! that one of higher priority has not seen yet gives way: both look again, that one first.
+//! The work queue is ordered by priority, but other events also trigger reconciles. A template therefore yields if it would take
+//! capacity that a waiting template of higher priority has not seen yet. Both are requeued, the higher priority first.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -9,20 +9,20 @@ use std::{
     time::Duration,
 };
 
-/// For how long one gives way: it is not to wait for ever for somebody who never looks.
+/// The longest time for which a template yields, in case the one of higher priority is never reconciled.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The room that somebody saw: how often some may have been freed until then. Both numbers only grow.
+/// The version of the fleet's capacity that a reconcile saw. Both counters only increase.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Room {
-    /// By the clusters.
+    /// The number of changes of the clusters.
     pub changes: u64,
-    /// By other workloads.
+    /// The number of times that other workloads released capacity.
     pub freed: u64,
 }
 
 impl Room {
-    /// Whether who saw this saw all of the other. Turns overlap: a later one may know less of the clusters.
+    /// Returns whether this epoch includes `other`. Reconciles overlap, so a later one may have an older view of the clusters.
     fn holds(self, other: Self) -> bool {
         self.changes >= other.changes && self.freed >= other.freed
     }
@@ -31,15 +31,15 @@ impl Room {
 #[derive(Clone, Copy, Debug)]
 struct Wait {
     priority: i32,
-    /// The room that it saw when it looked last.
+    /// The epoch of the template's last reconcile.
     saw: Room,
 }
 
-/// All that wait, by their keys.
+/// The templates that wait, by key.
 #[derive(Debug)]
 pub(super) struct Waiting<K> {
     waits: BTreeMap<K, Wait>,
-    /// Those that gave way: for what room, and when.
+    /// The templates that yielded, with the epoch and the time at which they first did.
     gave_way: HashMap<K, (Room, Duration)>,
 }
 
@@ -53,7 +53,7 @@ impl<K> Default for Waiting<K> {
 }
 
 impl<K: Clone + Eq + Hash + Ord> Waiting<K> {
-    /// Notes whether one waits.
+    /// Records whether a template waits, and its priority.
     pub fn note(&mut self, key: &K, priority: i32, waits: bool) {
         if waits {
             let saw = Room::default();
@@ -64,8 +64,8 @@ impl<K: Clone + Eq + Hash + Ord> Waiting<K> {
         }
     }
 
-    /// Whether one may take of the room that it sees; if not, it has to look again, with everybody. `now`: the time of a
-    /// clock that nobody sets.
+    /// Returns whether a template may take capacity of this epoch. If not, it is requeued together with all waiting templates.
+    /// `now` comes from a monotonic clock.
     pub fn may_take(&mut self, key: &K, priority: i32, room: Room, now: Duration) -> bool {
         let (needed, since) = self.gave_way.get(key).copied().unwrap_or((room, now));
         let is_behind = self.waits.iter().any(|(other, wait)| {
@@ -79,19 +79,19 @@ impl<K: Clone + Eq + Hash + Ord> Waiting<K> {
         true
     }
 
-    /// Notes the room that one sees.
+    /// Records the epoch that a template's reconcile sees.
     pub fn look(&mut self, key: &K, room: Room) {
         if let Some(wait) = self.waits.get_mut(key) {
             wait.saw = room;
         }
     }
 
-    /// Notes that one takes no room after all.
+    /// Records that a template needs no more capacity, and so does not yield.
     pub fn stay(&mut self, key: &K) {
         self.gave_way.remove(key);
     }
 
-    /// One that is not looked after any more.
+    /// Removes a template that is not reconciled any more.
     pub fn forget(&mut self, key: &K) {
         self.waits.remove(key);
         self.gave_way.remove(key);
@@ -101,7 +101,7 @@ impl<K: Clone + Eq + Hash + Ord> Waiting<K> {
         self.waits.len()
     }
 
-    /// Everybody who has to look when there is room: those that wait, and those that gave way.
+    /// Returns the templates to requeue when capacity is freed: those that wait and those that yielded.
     pub fn all(&self) -> Vec<K> {
         let waits = self.waits.keys();
         waits.chain(self.gave_way.keys()).cloned().collect()
@@ -131,7 +131,7 @@ mod tests {
         let mut waiting = waiting();
         assert!(waiting.may_take(&"plain", 0, room(7), NOW));
         assert!(waiting.may_take(&"golden", 1000, room(8), NOW));
-        assert!(waiting.may_take(&"new", 1000, room(8), NOW), "as high");
+        assert!(waiting.may_take(&"new", 1000, room(8), NOW), "equal");
     }
 
     #[test]
@@ -140,7 +140,7 @@ mod tests {
         assert!(!waiting.may_take(&"plain", 0, room(8), NOW));
         assert!(!waiting.may_take(&"new", 5, room(8), NOW));
         assert_eq!(waiting.all().len(), 4);
-        // More is freed after that, and does not make it wait again.
+        // Capacity that is freed later does not make it yield again.
         waiting.look(&"golden", room(8));
         assert!(waiting.may_take(&"plain", 0, room(9), NOW));
         waiting.note(&"golden", 1000, false);
@@ -157,11 +157,11 @@ mod tests {
         assert!(waiting.may_take(&"plain", 0, room(9), NOW + PATIENCE));
         assert!(
             !waiting.may_take(&"plain", 0, room(10), NOW + PATIENCE),
-            "anew"
+            "a new epoch starts a new timeout"
         );
     }
 
-    /// Regression: both numbers were added up, and with turns on several processors one stood for the other.
+    /// The counters must be compared separately. With concurrent reconciles, their sum would let one stand in for the other.
     #[test]
     fn room_that_clusters_have_is_not_room_that_others_left() {
         let mut waiting = waiting();

@@ -1,4 +1,4 @@
-//! Follows what placement looks at, and marks the templates that a change concerns.
+//! Watches the inputs of propagation, and enqueues the templates that a change affects.
 
 use std::{
     collections::HashMap,
@@ -24,9 +24,9 @@ use super::{
     reservations::RELEASED, snapshot::priority_classes,
 };
 
-/// Changes of the fleet within this time cost one pass over the bindings.
+/// Changes of the fleet within this time are handled as one batch.
 const FLEET_QUIET: Duration = Duration::from_millis(200);
-/// Room that changes within this time costs one pass over what waits for it.
+/// The minimum time between two requeues of the templates that wait for capacity.
 const ROOM_QUIET: Duration = Duration::from_secs(1);
 
 type Handler = fn(&Controller, &Event);
@@ -86,12 +86,12 @@ impl Controller {
         runtime.watch_with_resync(resource, handle, resync).await;
     }
 
-    /// Takes note of the kinds of templates, and gives the resources that are not followed yet. One whose kind went is
-    /// followed on: its last objects go with it, and it may come back.
+    /// Records the served template kinds, and returns the resources that are not watched yet. A kind that is removed stays
+    /// watched, because its last objects are deleted with it, and it may be served again.
     fn new_templates(&self, table: &Table) -> Vec<Resource> {
         let mut known = self.templates.write();
         let mut new = Vec::new();
-        // One storage may be served in several versions: the first names it, as everywhere.
+        // A resource may be served in several versions. As elsewhere, the first one represents it.
         for kind in table.kinds.iter().rev() {
             if matches!(kind.storage, Storage::Stored)
                 && is_template_kind(kind.group, kind.kind)
@@ -148,7 +148,7 @@ impl Controller {
             self.index.put_binding(object, &self.registry.table())
         };
         if let Some(template) = template {
-            // Those that are made or changed here were noted with the decision.
+            // Bindings that this controller creates or updates got their reservation during planning.
             match change {
                 EventKind::Deleted => self.note_binding(&template, None),
                 EventKind::Added => {
@@ -159,12 +159,12 @@ impl Controller {
                 }
                 EventKind::Modified => {}
             }
-            // What goes where it goes has to follow.
+            // The dependencies have to follow the binding's clusters.
             self.queue.add_all(self.needs.of(&template));
             self.queue.add_all(self.rollouts.dependents(&template));
             self.queue.add(template);
         }
-        // Other changes of where things go are made here, and mark it themselves.
+        // Other placement changes are written by this controller, which enqueues the Namespace itself.
         if matches!(change, EventKind::Added | EventKind::Deleted) {
             self.enqueue_namespace(key.namespace());
         }
@@ -178,7 +178,7 @@ impl Controller {
         }
     }
 
-    /// Marks all namespaces: what they differ by from cluster to cluster may have changed.
+    /// Enqueues all Namespaces, because their overrides or their policy's clusters may have changed.
     fn enqueue_namespaces(&self) {
         let all = ResourceSelector {
             api_version: "v1".to_owned(),
@@ -216,7 +216,7 @@ impl Controller {
         self.queue.add(template);
     }
 
-    /// Marks everything that is bound, in one namespace if that is given.
+    /// Enqueues every template that has a binding in a namespace, or in all namespaces if `namespace` is empty.
     pub(super) fn enqueue_bound(&self, namespace: &str) {
         let mut bound = self.index.bound();
         bound.retain(|key| namespace.is_empty() || key.namespace() == Some(namespace));
@@ -227,7 +227,7 @@ impl Controller {
         self.queue.add_all(self.waiting.lock().all());
     }
 
-    /// Marks the templates that a policy's selectors name; `namespace` is the policy's.
+    /// Enqueues the templates that a policy's selectors may match. `namespace` is the policy's namespace.
     pub(super) fn enqueue_selected(&self, namespace: &str, selectors: &[ResourceSelector]) {
         let table = self.registry.table();
         for selector in selectors {
@@ -257,8 +257,8 @@ impl Controller {
         }
     }
 
-    /// A change of the fleet concerns everything that is bound, or only what is in the cluster; a storm of them costs one
-    /// pass.
+    /// Watches the fleet. A change enqueues either all bound templates or only those in the changed cluster. A burst of changes
+    /// is handled as one batch.
     async fn follow_fleet(self: Arc<Self>) {
         let changed = self.fleet.subscribe();
         let mut known = HashMap::<Arc<str>, Arc<ClusterView>>::new();
@@ -271,8 +271,8 @@ impl Controller {
                 continue;
             }
             self.explained.all_changed();
-            // Whoever was held back by the brake has to hear of its release; those that other gates hold back ask again by
-            // themselves.
+            // Templates held by the unhealthy-fleet threshold have to be enqueued when it clears. Those held by the warm-up or
+            // the rate limit requeue themselves.
             let before = std::mem::replace(&mut braked, self.is_braked());
             let mut everybody = before != braked;
             for name in names {
@@ -297,7 +297,7 @@ impl Controller {
                     self.enqueue_namespaces();
                 }
             } else {
-                // Where a cluster no longer counts, constraints may be met that were not.
+                // Spread constraints may become satisfiable when a cluster stops counting.
                 self.enqueue_waiting();
             }
         }
@@ -307,8 +307,8 @@ impl Controller {
         self.guard.situation().0.gate == Gate::Braked
     }
 
-    /// Room that was freed, or reported for the first time, concerns what waits for it: all of it together, so that the one with
-    /// the highest priority is first.
+    /// Enqueues the waiting templates when capacity is freed or first reported. They are enqueued together, so that the highest
+    /// priority is reconciled first.
     async fn follow_room(self: Arc<Self>) {
         let mut changed = self.fleet.room();
         loop {
