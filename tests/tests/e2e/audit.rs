@@ -1,4 +1,4 @@
-//! The audit log of a running control plane, and where nothing of a Secret may be.
+//! The audit log of a running control plane, and checks that Secret data never leaks.
 
 use std::{fs, time::Duration};
 
@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 use crate::e2e::ARRIVES;
 
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
-/// Must be nowhere but in the Secret.
+/// A marker value that must appear nowhere but in the Secret.
 const MARK: &str = "m4rk3d-s3cr3t";
 
-/// Everything that can be done with a Secret, well and badly, and whether it goes well.
+/// Returns valid and invalid requests for a Secret: method, path, content type, body, and whether the request succeeds.
 fn deeds() -> Vec<(Method, String, &'static str, String, bool)> {
     let encoded = BASE64_STANDARD.encode(MARK);
     let one = format!("{SECRETS}/s");
@@ -139,11 +139,11 @@ async fn nothing_of_a_secret_is_told() {
         "/api/v1/events",
         "/apis/events.k8s.io/v1/events",
     ] {
-        let answer = admin.get(path).await.expect("an answer");
+        let answer = admin.get(path).await.expect("a response");
         assert_eq!(answer.code, StatusCode::OK);
         assert!(!shows(&answer.text()), "{path}: {}", answer.text());
     }
-    // The log of this process, where the audit lines are too.
+    // The audit events go to the process's log, so this check covers both.
     control_plane.process().terminate(ARRIVES).await;
     let log = control_plane.process().log();
     assert!(
@@ -169,7 +169,7 @@ async fn the_file_has_a_line_for_each_request_and_is_rotated() {
         let answer = admin
             .get(&format!("{SECRETS}/n{number}"))
             .await
-            .expect("an answer");
+            .expect("a response");
         assert_eq!(answer.code, StatusCode::NOT_FOUND);
     }
     let backup = folder.path().join("audit.log.1");
@@ -184,10 +184,10 @@ async fn the_file_has_a_line_for_each_request_and_is_rotated() {
         .process()
         .terminate(Duration::from_secs(20))
         .await;
-    // What is kept is the end of it, without a gap.
+    // The remaining files hold the most recent requests, without a gap.
     let mut asked = Vec::new();
     for name in ["audit.log.2", "audit.log.1", "audit.log"] {
-        let text = fs::read_to_string(folder.path().join(name)).expect("a file of lines");
+        let text = fs::read_to_string(folder.path().join(name)).expect("an audit log file");
         assert!(text.len() <= 64 << 10, "{name} has {} bytes", text.len());
         for line in text.lines() {
             let event: Value = serde_json::from_str(line).expect("JSON");

@@ -1,4 +1,4 @@
-//! Certificates run out, and nobody has to do anything about it.
+//! Automatic rotation of an agent's client certificate.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ async fn an_agent_renews_its_certificate_before_it_runs_out_and_goes_on() {
     let mut agent = Agent::join(&control_plane, &member);
     control_plane.turns("alpha", "True", JOINS).await;
 
-    // In place of what it has, a certificate of which two thirds are over.
+    // Replace the agent's certificate with one that is past two thirds of its lifetime.
     agent.kill();
     let left = Duration::from_secs(20);
     let validity = Validity {
@@ -36,16 +36,16 @@ async fn an_agent_renews_its_certificate_before_it_runs_out_and_goes_on() {
     let text = format!("{}{}", short.certificate, short.key);
     std::fs::write(&path, &text).unwrap();
     agent.start_again();
-    eventually("another certificate is in place", left, async || {
+    eventually("the certificate is renewed", left, async || {
         let now = std::fs::read_to_string(&path).map_err(|error| error.to_string())?;
         if now == text {
-            Err("still the short one".to_owned())
+            Err("the certificate is unchanged".to_owned())
         } else {
             Ok(())
         }
     })
     .await;
-    // Beyond the end of the short one: the connection that stood was not all that worked.
+    // Outlast the short-lived certificate, to show that the agent does not depend on a connection that it opened with it.
     throughout(
         "Ready stays True",
         left + Duration::from_secs(5),

@@ -1,4 +1,4 @@
-//! What is known of members, within bounds and without false alarms.
+//! Cluster health: the Ready condition and taints follow failures within the configured time, without false alarms.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::e2e::JOINS;
 
-/// What a busy machine may add to a bound.
+/// Extra time that a busy machine gets on top of each deadline.
 const SLACK: Duration = Duration::from_secs(6);
 
 async fn joined(name: &str) -> (ControlPlane, Target, Agent) {
@@ -62,7 +62,7 @@ async fn a_stopped_agent_turns_its_cluster_unknown_within_bounds_and_a_started_o
     let timings = control_plane.timings;
     agent.kill();
     let killed = Instant::now();
-    // The last renewal was at most one interval before the end.
+    // The agent renewed its Lease at most one interval before it was killed.
     let interval = timings.lease_duration / 4;
     throughout(
         "Ready stays True for the grace period",
@@ -86,7 +86,7 @@ async fn a_stopped_agent_turns_its_cluster_unknown_within_bounds_and_a_started_o
     .await;
 
     agent.start_again();
-    // Cut off and not unhealthy: back at the first word, without the threshold.
+    // The cluster was unreachable, not unhealthy, so the first heartbeat makes it Ready without waiting for the threshold.
     let reason = control_plane.turns("alpha", "True", JOINS).await;
     assert_eq!(reason, "ClusterReady");
     tainted(&control_plane, "alpha", &[]).await;
@@ -115,11 +115,14 @@ async fn a_silence_is_told_once_and_a_restart_does_not_move_its_beginning() {
             _ => Err(events.to_string()),
         }
     };
-    let before = eventually("it is told", SLACK, async || told(&control_plane).await).await;
+    let before = eventually("one event is recorded", SLACK, async || {
+        told(&control_plane).await
+    })
+    .await;
     control_plane.kill();
     control_plane.start_again().await;
     throughout(
-        "nothing is told anew",
+        "the event and the conditions are unchanged",
         timings.monitor_grace * 2,
         async || {
             let now = told(&control_plane).await?;
@@ -183,7 +186,7 @@ async fn a_short_trouble_is_not_published() {
     let timings = control_plane.timings;
     member.switches().fail(&["informer-sync"]).unwrap();
     eventually(
-        "the trouble is seen and pends",
+        "the failure is reported as pending",
         timings.threshold,
         async || {
             let cluster = control_plane
@@ -262,11 +265,11 @@ async fn a_paused_control_plane_charges_its_pause_to_nobody() {
     let mut deaf = control_plane.anonymous();
     deaf.deadline = Duration::from_millis(500);
     throughout(
-        "a stopped process is silent",
+        "the paused process does not respond",
         grace * 2,
         async || match deaf.once(http::Method::GET, "/healthz", None).await {
             Err(_) => Ok(()),
-            Ok(answer) => Err(format!("it answers {}", answer.code)),
+            Ok(answer) => Err(format!("it responded with {}", answer.code)),
         },
     )
     .await;

@@ -1,4 +1,4 @@
-//! Workloads that are placed beside others: who gets room where it is short, and who is near whom.
+//! Scheduling among other workloads: priority when capacity is short, overflow, and workload affinity.
 
 use evenkeel_tests::{
     harness::{Agent, ControlPlane, Limits, Target, Witness, eventually},
@@ -13,8 +13,8 @@ use crate::e2e::{
     propagation::{create, deployment, deployments_path},
 };
 
-/// A member with one node of 1.9 CPUs, which is room for one replica. Simulated in any case: how much room a real cluster has is
-/// not the tests' to say.
+/// Starts a member with one node of 1.9 CPUs, which fits one replica. It is always simulated, because a test cannot control
+/// the capacity of a real cluster.
 async fn narrow(name: &str) -> Target {
     let population = Population {
         nodes: 1,
@@ -26,16 +26,16 @@ async fn narrow(name: &str) -> Target {
 }
 
 struct Yard {
-    // They end first: one that outlives its member's clearing up puts everything back.
+    // Agents are dropped first, or they would recreate the objects that their members clean up.
     _agents: Vec<Agent>,
     control_plane: ControlPlane,
     namespace: String,
     _members: Vec<Target>,
-    /// Looks at all copies all the time.
+    /// Watches the workloads in all members for the whole test.
     witness: Witness,
 }
 
-/// What is allowed of each workload.
+/// Returns the limits that each workload must stay within.
 fn limits() -> Limits {
     Limits::most(3)
 }
@@ -62,12 +62,12 @@ impl Yard {
         }
     }
 
-    /// The same with one replica, which fills a member.
+    /// Calls `create_workload` with one replica, which fills a small member.
     async fn place(&self, name: &str, labels: &Value, placement: &Value, more: &Value) {
         self.place_many(name, 1, labels, placement, more).await;
     }
 
-    /// A policy, and its Deployment; `more`: of the policy's spec.
+    /// Creates a PropagationPolicy and its Deployment. `more` holds further fields of the policy's spec.
     async fn place_many(
         &self,
         name: &str,
@@ -99,13 +99,13 @@ impl Yard {
         self.control_plane.object(&path).await
     }
 
-    /// The clusters of a workload; `None`: it waits for room.
+    /// Returns the clusters that a workload is scheduled to, or `None` if it is unschedulable.
     async fn clusters(&self, name: &str) -> Result<Option<Vec<String>>, String> {
         let binding = self.binding(name).await?;
         let conditions = binding["status"]["conditions"].as_array();
         let scheduled = conditions
             .and_then(|all| all.iter().find(|one| one["type"] == "Scheduled"))
-            .ok_or("not decided")?;
+            .ok_or("no Scheduled condition")?;
         let clusters = binding["spec"]["clusters"].as_array();
         let clusters = clusters.into_iter().flatten();
         match scheduled["reason"].as_str() {
@@ -124,7 +124,7 @@ fn together() -> Value {
     json!({"replicaScheduling": {"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Aggregated"}})
 }
 
-/// Reports lag behind what was placed: 4708 and 1385 of the reference. And who comes first when there is room again.
+/// Capacity reports lag behind scheduling (Karmada issues 4708 and 1385), which must not overcommit a cluster.
 #[tokio::test(flavor = "multi_thread")]
 async fn room_is_given_once_and_first_to_the_highest_priority() {
     let yard = Yard::open(vec![narrow("alpha").await, narrow("beta").await]).await;
@@ -137,7 +137,7 @@ async fn room_is_given_once_and_first_to_the_highest_priority() {
         yard.place(name, &nothing, &together(), &nothing).await;
     }
     let gold = json!({"schedulePriority": {"priorityClassSource": "KubePriorityClass", "priorityClassName": "gold"}});
-    let placed = eventually("two have room, and one waits", ARRIVES, async || {
+    let placed = eventually("two of three are scheduled", ARRIVES, async || {
         let mut clusters = Vec::new();
         for name in ["one", "two", "three"] {
             clusters.push((name, yard.clusters(name).await?));
@@ -156,7 +156,7 @@ async fn room_is_given_once_and_first_to_the_highest_priority() {
     })
     .await;
     yard.place("golden", &nothing, &together(), &gold).await;
-    eventually("it waits too", ARRIVES, async || {
+    eventually("golden is unschedulable", ARRIVES, async || {
         match yard.clusters("golden").await? {
             None => Ok(()),
             some => Err(format!("{some:?}")),
@@ -173,7 +173,7 @@ async fn room_is_given_once_and_first_to_the_highest_priority() {
     let answer = endpoint.once(Method::DELETE, &path, None).await.unwrap();
     assert!(answer.code.is_success(), "{}", answer.text());
     eventually(
-        "the room goes to the golden one",
+        "golden gets the freed capacity",
         ARRIVES,
         async || match yard.clusters("golden").await? {
             Some(clusters) if clusters == ["alpha"] => Ok(()),
@@ -227,7 +227,7 @@ async fn workloads_are_near_those_of_their_group_or_apart_from_them() {
         &[("beta", 1)],
     )
     .await;
-    // The label says who belongs together, and not the policy.
+    // The label defines the group, not the policy.
     yard.place("other", &of("desk"), &near(&all), &nothing)
         .await;
     let everywhere = all.map(|name| (name, 1));
@@ -238,8 +238,8 @@ async fn workloads_are_near_those_of_their_group_or_apart_from_them() {
     let mut taken = Vec::new();
     for name in ["first", "second", "third"] {
         yard.place(name, &of("replica"), &apart, &nothing).await;
-        let clusters = eventually("it has a place", ARRIVES, async || {
-            yard.clusters(name).await?.ok_or("it waits".to_owned())
+        let clusters = eventually("it is scheduled", ARRIVES, async || {
+            yard.clusters(name).await?.ok_or("unschedulable".to_owned())
         });
         taken.extend(clusters.await);
     }

@@ -1,4 +1,4 @@
-//! kill -9 of the control plane under write load, again and again.
+//! Durability: repeated `kill -9` of the control plane under write load, a graceful shutdown, and a full disk.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const WRITERS: usize = 8;
 
-/// How often: `EVENKEEL_CRASH_ROUNDS`, or 20.
+/// Returns the number of kills: `EVENKEEL_CRASH_ROUNDS`, or 20.
 fn rounds() -> u32 {
     std::env::var("EVENKEEL_CRASH_ROUNDS")
         .ok()
@@ -32,16 +32,16 @@ fn revision(object: &Value) -> u64 {
         .unwrap_or(0)
 }
 
-/// What the server has acknowledged: name to (value, resourceVersion).
+/// The acknowledged writes: a map from object name to (value, resourceVersion).
 type Acknowledged = Arc<Mutex<BTreeMap<String, (u64, u64)>>>;
 
-/// Creates an object and overwrites it, on and on, until its connection breaks.
+/// Creates and updates ConfigMaps in a loop until the connection breaks.
 async fn write(endpoint: Endpoint, name: String, acknowledged: Acknowledged) {
     let Ok(mut connection) = endpoint.connect().await else {
         return;
     };
     for number in 0_u64.. {
-        // Few names with many versions each, and ever new ones.
+        // Each object is written eight times, so the load mixes creates and updates.
         let name = format!("{name}-{}", number / 8);
         let body = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"number": number.to_string()}});
         let answer = if number % 8 == 0 {
@@ -60,7 +60,7 @@ async fn write(endpoint: Endpoint, name: String, acknowledged: Acknowledged) {
     }
 }
 
-/// A client that lists once and watches from then on, through every restart.
+/// The cache of a client that lists once and then resumes its watch after every restart.
 #[derive(Default)]
 struct Follower {
     objects: BTreeMap<String, u64>,
@@ -103,7 +103,7 @@ async fn follow(endpoint: Endpoint, follower: Arc<Mutex<Follower>>, stop: Cancel
         let session = session(&endpoint, &follower);
         tokio::select! {
             () = stop.cancelled() => {}
-            // The connection broke: the next one goes on where it was.
+            // The connection broke. The next one resumes from the last resourceVersion.
             _ = session => tokio::time::sleep(Duration::from_millis(50)).await,
         }
     }
@@ -179,7 +179,7 @@ async fn what_was_acknowledged_survives_every_kill() {
                 ))
             })
             .collect::<Vec<_>>();
-        // Some time after the load is under way, at no particular moment of a commit.
+        // Kill the server at a random point of a commit, once the load is running.
         eventually(
             "writes are acknowledged",
             Duration::from_secs(20),
@@ -222,7 +222,7 @@ async fn what_was_acknowledged_survives_every_kill() {
                 .unwrap()
                 .parse::<u64>()
                 .unwrap();
-            // The write that was under way may have been made too.
+            // The write that was in flight may have been committed too.
             assert!(
                 (*number..=number + 1).contains(&found),
                 "round {round}: {name} is {found}, acknowledged was {number}"
@@ -251,21 +251,21 @@ async fn what_was_acknowledged_survives_every_kill() {
             .map(|(name, object)| (name.clone(), revision(object)))
             .collect::<BTreeMap<_, _>>();
         eventually(
-            "the watch has seen all",
+            "the watch has caught up",
             Duration::from_secs(20),
             async || {
                 let follower = follower.lock();
                 if let Some(wrong) = &follower.wrong {
                     panic!("round {round}: {wrong}");
                 }
-                // The controllers of the server may have written since.
+                // The server's controllers may have written newer versions in the meantime.
                 let missing = expected.iter().find(|(name, version)| {
                     follower
                         .objects
                         .get(*name)
                         .is_none_or(|seen| seen < version)
                 });
-                missing.map_or(Ok(()), |missing| Err(format!("{missing:?} is not there")))
+                missing.map_or(Ok(()), |missing| Err(format!("{missing:?} is missing")))
             },
         )
         .await;
@@ -287,7 +287,7 @@ async fn a_clean_stop_is_quick_and_loses_nothing() {
         .await
         .unwrap();
     assert!(answer.code.is_success(), "{}", answer.text());
-    // A watch that stands does not hold the stop up.
+    // An open watch must not delay the shutdown.
     let mut watching = endpoint.connect().await.unwrap();
     let watch = watching
         .open(
@@ -311,7 +311,7 @@ async fn a_clean_stop_is_quick_and_loses_nothing() {
         .unwrap();
 }
 
-/// Regression: the first commit that found no room ended all writes until the process was started anew, and nothing started it.
+/// A commit that fails on a full disk must not block later writes until the process is restarted.
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_go_on_once_a_full_disk_has_room_again() {
     Disk::require_mount();
@@ -345,13 +345,13 @@ async fn writes_go_on_once_a_full_disk_has_room_again() {
                 }
             }
         }
-        let refused = refused.expect("a full disk");
+        let refused = refused.expect("a write fails on the full disk");
         assert!(refused.contains("No space left"), "{refused}");
-        // It serves what it has.
+        // Reads still work.
         control_plane.object(CONFIG_MAPS).await.unwrap();
         disk.relieve();
         let name = format!("r{round}-after");
-        eventually("writes are taken", Duration::from_secs(30), async || {
+        eventually("writes succeed", Duration::from_secs(30), async || {
             write(&name).await
         })
         .await;
@@ -366,7 +366,7 @@ async fn writes_go_on_once_a_full_disk_has_room_again() {
         let path = format!("{CONFIG_MAPS}/{name}");
         control_plane.object(&path).await.unwrap();
     }
-    // The disk goes after who uses it.
+    // The process must exit before its disk is unmounted.
     control_plane.kill();
     drop(disk);
 }

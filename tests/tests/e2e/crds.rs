@@ -1,4 +1,4 @@
-//! Kinds that a user brings along: kubectl with a CustomResourceDefinition, and with the schemas of all kinds.
+//! kubectl with a CustomResourceDefinition, and with the OpenAPI schemas of the built-in kinds.
 
 use evenkeel_tests::harness::{ControlPlane, Timings};
 
@@ -63,7 +63,7 @@ async fn a_user_defines_a_kind_and_uses_it_like_any_other() {
     let cells = table.split_whitespace().collect::<Vec<_>>();
     assert_eq!(cells[..7], ["c", "*", "*", "*", "*", "*", "1"], "{table}");
 
-    // What is wrong is found before it is stored, and told with its place.
+    // An invalid object is rejected, and the error names the field or the rule.
     for (spec, want) in [
         (
             "{cronSpec: x, replica: 2}",

@@ -1,4 +1,4 @@
-//! What `deploy/` holds for several control planes: the manifests, and the script.
+//! The manifests and the script in `deploy/` that run several replicas of the control plane.
 
 use std::{path::PathBuf, process::Stdio, time::Duration};
 
@@ -8,7 +8,7 @@ use evenkeel_tests::harness::{ControlPlane, Timings, process::program};
 use serde_json::Value;
 use tokio::process::Command;
 
-/// For three members of etcd and three replicas, on a busy machine.
+/// The timeout of the script, which starts three etcd members and three replicas on a possibly busy machine.
 const SCRIPT: Duration = Duration::from_mins(4);
 
 fn file(name: &str) -> PathBuf {
@@ -59,7 +59,7 @@ async fn the_manifests_of_the_control_plane_hold_together() {
         }
     }
 
-    // The program takes these arguments, and listens where it is asked whether it is well.
+    // The binary accepts the container's arguments, binds the container's port, and serves the probes' paths.
     let container = &template["spec"]["containers"][0];
     let arguments = texts(&container["args"]);
     let cli = Cli::try_parse_from(["evenkeel-control-plane"].iter().chain(&arguments));
@@ -83,15 +83,15 @@ async fn the_manifests_of_the_control_plane_hold_together() {
             .anonymous()
             .once(http::Method::GET, path, None)
             .await;
-        assert_eq!(answer.expect("an answer").text(), "ok", "{probe}");
+        assert_eq!(answer.expect("a response").text(), "ok", "{probe}");
     }
-    // Its certificates are where the Secret is; they are read at the start.
+    // The etcd certificates are read at startup from the Secret's mount path.
     let missing = Settings::resolve(flags)
         .err()
         .map(|error| error.to_string());
     assert!(missing.is_some_and(|error| error.contains("/etc/evenkeel/etcd/ca.crt")));
 
-    // It has no rights in the cluster that it runs in, and none on its node.
+    // The pod has no permissions in its host cluster and no privileges on its node.
     assert_eq!(template["spec"]["automountServiceAccountToken"], false);
     assert_eq!(template["spec"]["securityContext"]["runAsNonRoot"], true);
     assert_eq!(container["securityContext"]["readOnlyRootFilesystem"], true);
@@ -119,7 +119,7 @@ async fn three_replicas_on_one_machine_go_on_without_the_one_that_leads() {
         .stdin(Stdio::null())
         .kill_on_drop(true);
     let output = tokio::time::timeout(SCRIPT, command.output()).await;
-    let output = output.expect("it ends").expect("it starts");
+    let output = output.expect("no timeout").expect("it starts");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     assert!(
         output.status.success(),

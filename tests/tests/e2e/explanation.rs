@@ -1,4 +1,4 @@
-//! Why a workload is where it is, as a person asks it; and where it is, as other tools do.
+//! PlacementExplanations for users, and ClusterProfiles and PlacementDecisions for other tools.
 
 use evenkeel_tests::{
     fleet::objects::CLUSTERS,
@@ -12,18 +12,18 @@ use crate::e2e::{
     propagation::{create, deployment, deployments_path},
 };
 
-/// The first event of a watch that looks so.
+/// Waits for the first watch event whose object satisfies `predicate`, and returns it.
 pub async fn hears(watch: &mut Watch, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
     let heard = async {
         loop {
-            let event = watch.next().await.unwrap().expect("the watch goes on");
+            let event = watch.next().await.unwrap().expect("the watch stays open");
             if holds(&event["object"]) {
                 return event;
             }
         }
     };
     let heard = tokio::time::timeout(ARRIVES, heard).await;
-    heard.unwrap_or_else(|_| panic!("nobody says that {what}"))
+    heard.unwrap_or_else(|_| panic!("no watch event shows that {what}"))
 }
 
 struct Shop {
@@ -34,7 +34,7 @@ struct Shop {
     witness: Witness,
 }
 
-/// Three members in two regions, and a Deployment that a policy spreads over those in one of them.
+/// Starts three members in two regions, and spreads a Deployment over the members of one region.
 async fn shop() -> Shop {
     let control_plane = ControlPlane::start().await;
     let members = vec![
@@ -47,7 +47,7 @@ async fn shop() -> Shop {
         |(member, region)| Agent::join_with(&control_plane, member, &["--cluster-region", region]);
     let agents = members.iter().zip(regions).map(join).collect();
     for member in &members {
-        // What a cluster serves comes a little later than that it is Ready, and decides as well.
+        // A cluster reports its API enablements shortly after it turns Ready, and scheduling depends on them.
         control_plane.reported(&member.name, JOINS).await;
     }
     let namespace = members[0].namespace.clone();
@@ -184,7 +184,7 @@ async fn a_person_sees_why_a_workload_is_where_it_is() {
     assert_eq!(events.len(), 1, "{described}");
     assert!(events[0].ends_with(said), "{described}");
 
-    // Who watches it hears of what changes the answer, though nothing changes of the binding.
+    // A watch reports a changed explanation even if the binding is unchanged.
     let path = format!(
         "/apis/placement.evenkeel.io/v1alpha1/namespaces/{namespace}/placementexplanations"
     );
@@ -250,7 +250,7 @@ async fn other_tools_read_clusters_and_decisions_in_their_own_shapes() {
         "/apis/multicluster.x-k8s.io/v1alpha2/namespaces/{namespace}/placementdecisions/web-deployment-0"
     );
     let reference = |name: &str| json!({"clusterProfileRef": {"name": name, "namespace": "inventory"}, "reason": "chosen by placement"});
-    eventually("the decision names both", ARRIVES, async || {
+    eventually("the decision lists both", ARRIVES, async || {
         let decision = control_plane.object(&path).await?;
         if decision["decisions"] == json!([reference("alpha"), reference("beta")]) {
             Ok(())
@@ -259,7 +259,7 @@ async fn other_tools_read_clusters_and_decisions_in_their_own_shapes() {
         }
     })
     .await;
-    // Where the profiles are is said by the namespace alone.
+    // Only the namespace's label determines where the ClusterProfiles are.
     let mut connection = control_plane.admin_endpoint().connect().await.unwrap();
     let decisions =
         format!("/apis/multicluster.x-k8s.io/v1alpha2/namespaces/{namespace}/placementdecisions");
@@ -268,7 +268,7 @@ async fn other_tools_read_clusters_and_decisions_in_their_own_shapes() {
     let label = json!({"metadata": {"labels": {"multicluster.x-k8s.io/clusterset": null}}});
     let answer = other.patch("/api/v1/namespaces/inventory", &label).await;
     assert!(answer.unwrap().code.is_success());
-    let event = hears(&mut watch, "there is no inventory any more", |decision| {
+    let event = hears(&mut watch, "the inventory is removed", |decision| {
         decision["decisions"][0]["clusterProfileRef"] == json!({"name": "alpha"})
     })
     .await;

@@ -1,4 +1,4 @@
-//! Workloads leave clusters that fail, and nothing is lost on the way.
+//! Failover: workloads are evicted from failing clusters without losing replicas or state.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ fn emptied() -> Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_workload_leaves_a_cluster_that_is_cut_off_and_its_old_copy_goes_when_that_is_back() {
     let mut fleet = Fleet::start(&json!({})).await;
-    // The agent goes on to be there, and neither hears nor says anything: a partition.
+    // A paused agent keeps its connections but sends and receives nothing, as in a network partition.
     let at = fleet.from;
     fleet.agents[at].process().signal("STOP");
     let from = &fleet.members[at];
@@ -35,7 +35,7 @@ async fn a_workload_leaves_a_cluster_that_is_cut_off_and_its_old_copy_goes_when_
     arrives(fleet.member(&to), "web", 2).await;
     assert!(
         fleet.has_copy(from).await.unwrap(),
-        "nobody could take it away"
+        "the paused agent cannot have deleted it"
     );
 
     fleet.agents[at].process().signal("CONT");
@@ -45,7 +45,7 @@ async fn a_workload_leaves_a_cluster_that_is_cut_off_and_its_old_copy_goes_when_
     assert_eq!(
         fleet.settled(Some(&from.name)).await,
         to,
-        "it does not go back"
+        "the workload does not fail back"
     );
 
     let events = format!("/api/v1/namespaces/{}/events", fleet.namespace);
@@ -70,7 +70,7 @@ async fn a_cluster_that_dies_is_left_and_comes_back_empty_though_the_control_pla
     let from = fleet.from;
     fleet.agents[from].kill();
     let died = fleet.members[from].name.clone();
-    eventually("the move has begun", ARRIVES, async || {
+    eventually("the eviction has started", ARRIVES, async || {
         match fleet.leaving().await?.as_slice() {
             [one] if *one == died => Ok(()),
             other => Err(format!("{other:?}")),
@@ -97,7 +97,7 @@ async fn an_emptied_cluster_keeps_its_copy_while_the_new_one_meets_another_owner
         .iter()
         .filter(|member| member.name != from.name)
         .collect();
-    // Everywhere else somebody else has an object of that name.
+    // Every other cluster already has an unmanaged Deployment of that name.
     let mut foreign = deployment(&fleet.namespace, "web", 1);
     foreign["metadata"]["labels"] = json!({"app": "web", "owner": "somebody"});
     for member in &others {
@@ -106,13 +106,13 @@ async fn an_emptied_cluster_keeps_its_copy_while_the_new_one_meets_another_owner
         let api = fleet.copies(member);
         api.create(&PostParams::default(), &body).await.unwrap();
     }
-    // Those of the two others come on top.
+    // The limit includes the replicas of the two unmanaged Deployments.
     fleet.witness.allow(Limits {
         replicas: 6,
         may_end: false,
     });
     fleet.taint(&from.name, &emptied()).await;
-    eventually("the move has begun", ARRIVES, async || {
+    eventually("the eviction has started", ARRIVES, async || {
         match fleet.leaving().await?.as_slice() {
             [one] if *one == from.name => Ok(()),
             other => Err(format!("{other:?}")),
@@ -120,18 +120,18 @@ async fn an_emptied_cluster_keeps_its_copy_while_the_new_one_meets_another_owner
     })
     .await;
     throughout(
-        "the old copy stays, and so does what is not ours",
+        "the evicted and the unmanaged Deployments stay",
         Duration::from_secs(5),
         async || {
             if !fleet.has_copy(from).await? {
-                return Err("the only copy is gone".to_owned());
+                return Err("the only managed Deployment was deleted".to_owned());
             }
             for member in &others {
                 let copy = fleet.copies(member).get("web").await;
                 let copy = copy.map_err(|error| error.to_string())?;
                 let labels = copy.metadata.labels.unwrap_or_default();
                 if labels.get("owner").map(String::as_str) != Some("somebody") {
-                    return Err(format!("{} took it over", member.name));
+                    return Err(format!("it was adopted in {}", member.name));
                 }
             }
             Ok(())
@@ -146,7 +146,7 @@ async fn an_emptied_cluster_keeps_its_copy_while_the_new_one_meets_another_owner
             .unwrap();
     }
     let to = fleet.settled(Some(&from.name)).await;
-    // What a webhook in the member adds to the copy is the member's, and no reason to stay.
+    // Fields that a webhook in the member adds are left alone, and do not block the eviction.
     let mutated = json!({"metadata": {"annotations": {"webhook.example.io/injected": "yes"}},
         "spec": {"template": {"metadata": {"annotations": {"webhook.example.io/injected": "yes"}}}}});
     let api = fleet.copies(fleet.member(&to));
@@ -170,10 +170,10 @@ async fn an_application_that_fails_where_it_is_moves() {
         "decisionConditions": {"tolerationSeconds": 2},
         "purgeMode": "Gracefully", "gracePeriodSeconds": 300,
         "statePreservation": {"rules": [{"aliasLabelName": "resume/replicas", "jsonPath": "{.replicas}"}]}}});
-    // Any of them may be made to stand still.
+    // All members are simulated, because the test may freeze any of them.
     let first = Target::simulated("alpha", "eu-west-1").await;
     let fleet = Fleet::in_one_of(first, &json!({"failover": failover})).await;
-    // Where the new copy is slow, it fails there too, and a third one begins before the others go.
+    // If the replacement is slow, it fails over too, and a third Deployment starts before the others are deleted.
     fleet.witness.allow(Limits {
         replicas: 6,
         may_end: false,
@@ -183,7 +183,7 @@ async fn an_application_that_fails_where_it_is_moves() {
     let works = "/apis/work.karmada.io/v1alpha1/works";
     let mut works = Watch::open(&mut connection, works).await.unwrap();
     let from = &fleet.members[fleet.from];
-    // Its member's controllers stand still from now on: what is asked for does not become ready there.
+    // With the member's controllers frozen, the next rollout never becomes ready there.
     from.member()
         .switches
         .change(|state| state.frozen = true)
@@ -192,8 +192,8 @@ async fn an_application_that_fails_where_it_is_moves() {
     fleet.change(&change).await;
     let to = fleet.settled(Some(&from.name)).await;
     assert_ne!(to, from.name);
-    // The new copy has the old one's state for as long as it takes its place.
-    hears(&mut works, "the state goes along", |work| {
+    // The replacement carries the preserved state as a label while the eviction lasts.
+    hears(&mut works, "a Work has the preserved state", |work| {
         let copy = &work["spec"]["workload"]["manifests"][0];
         copy["metadata"]["labels"]["resume/replicas"].is_string()
     })
@@ -218,7 +218,7 @@ async fn where_never_two_may_run_the_old_copy_goes_first_and_leaves_its_state() 
     let mut works = Watch::open(&mut connection, works).await.unwrap();
     let from = &fleet.members[fleet.from];
     fleet.taint(&from.name, &emptied()).await;
-    hears(&mut works, "the state goes along", |work| {
+    hears(&mut works, "a Work has the preserved state", |work| {
         let copy = &work["spec"]["workload"]["manifests"][0];
         copy["metadata"]["labels"]["resume/replicas"] == "2"
     })
@@ -235,7 +235,7 @@ async fn a_copy_that_is_never_purged_stays_until_somebody_lets_it_go() {
         "decisionConditions": {"tolerationSeconds": 2}, "purgeMode": "Never"}});
     let first = Target::simulated("alpha", "eu-west-1").await;
     let fleet = Fleet::in_one_of(first, &json!({"failover": failover})).await;
-    // As above: where the new copy is slow, there is a third one.
+    // If the replacement is slow, it fails over too, so there may be three Deployments.
     fleet.witness.allow(Limits {
         replicas: 6,
         may_end: false,
@@ -247,7 +247,7 @@ async fn a_copy_that_is_never_purged_stays_until_somebody_lets_it_go() {
         .unwrap();
     let change = json!({"spec": {"template": {"metadata": {"annotations": {"version": "2"}}}}});
     fleet.change(&change).await;
-    eventually("another copy is healthy", ARRIVES * 2, async || {
+    eventually("the replacement is healthy", ARRIVES * 2, async || {
         let binding = fleet.binding().await?;
         let placed = &binding["spec"]["clusters"][0]["name"];
         let items = binding["status"]["aggregatedStatus"].as_array();
@@ -260,13 +260,17 @@ async fn a_copy_that_is_never_purged_stays_until_somebody_lets_it_go() {
         }
     })
     .await;
-    throughout("the old one stays", Duration::from_secs(2), async || {
-        if fleet.has_copy(from).await? {
-            Ok(())
-        } else {
-            Err("it is gone".to_owned())
-        }
-    })
+    throughout(
+        "the evicted one stays",
+        Duration::from_secs(2),
+        async || {
+            if fleet.has_copy(from).await? {
+                Ok(())
+            } else {
+                Err("it was deleted".to_owned())
+            }
+        },
+    )
     .await;
     fleet.let_go().await;
     fleet.pruned(from).await;
@@ -302,7 +306,7 @@ async fn switched_off_nothing_moves_and_the_binding_says_so() {
     let path = format!(
         "/apis/work.karmada.io/v1alpha2/namespaces/{namespace}/resourcebindings/web-deployment"
     );
-    eventually("the binding says so", ARRIVES, async || {
+    eventually("the binding reports it", ARRIVES, async || {
         let binding = control_plane.object(&path).await?;
         let conditions = binding["status"]["conditions"].to_string();
         if conditions.contains("Failover is switched off") {

@@ -1,5 +1,5 @@
-//! Delivery while something breaks: the control plane, an agent, a member's API server; and where others have a hand in the
-//! same objects. Numbers are those of issues of the reference, where users met with it.
+//! Delivery while the control plane, an agent or a member's API server fails, and while other clients write the same objects.
+//! Some tests cite the Karmada issue in which users reported the case.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::e2e::{
     propagation::{arrives, rolled_out},
 };
 
-/// How often something is killed.
+/// The number of times that a test kills a process.
 const ROUNDS: usize = 4;
 
 fn divided() -> Value {
@@ -32,7 +32,7 @@ fn version(number: usize) -> Value {
     json!({"spec": {"template": {"metadata": {"annotations": {"version": number.to_string()}}}}})
 }
 
-/// The version of a member's copy.
+/// Returns the `version` annotation of the pod template in a member.
 async fn version_of(fleet: &Fleet, member: &Target) -> Result<Option<String>, String> {
     let copy = fleet.copies(member).get_opt("web").await;
     let copy = copy.map_err(|error| error.to_string())?;
@@ -42,7 +42,7 @@ async fn version_of(fleet: &Fleet, member: &Target) -> Result<Option<String>, St
 
 async fn runs(fleet: &Fleet, members: &[Target], wanted: usize) {
     let wanted = wanted.to_string();
-    eventually("every copy is of the newest version", ARRIVES, async || {
+    eventually("all members have the new version", ARRIVES, async || {
         for member in members {
             let version = version_of(fleet, member).await?;
             if version.as_ref() != Some(&wanted) {
@@ -62,7 +62,7 @@ async fn a_rollout_ends_though_the_control_plane_is_killed_again_and_again() {
     }
     for round in 1..=ROUNDS {
         fleet.change(&version(round)).await;
-        // At no particular moment of what follows.
+        // Kill the control plane at a random point of the rollout.
         let moment = Duration::from_micros(rand::random_range(0..60_000));
         tokio::time::sleep(moment).await;
         fleet.control_plane.kill();
@@ -94,7 +94,7 @@ async fn an_agent_that_is_killed_while_it_applies_goes_on_where_it_was() {
         switches.change(|state| state.network = network).unwrap();
     };
     for round in 1..=ROUNDS {
-        // Every answer takes a while, so that the end comes between two of them.
+        // Slow responses make the kill fall between two of the agent's requests.
         slow(&fleet, Network::Slow(Duration::from_millis(40)));
         fleet.change(&version(round)).await;
         let moment = Duration::from_millis(rand::random_range(0..250));
@@ -104,18 +104,20 @@ async fn an_agent_that_is_killed_while_it_applies_goes_on_where_it_was() {
         fleet.agents[0].start_again();
     }
     runs(&fleet, &fleet.members[..1], ROUNDS).await;
-    // The last rollout goes on in the member.
-    eventually("its replicas are there", ARRIVES, async || {
-        match fleet.serving().await? {
+    // The last rollout continues in the member.
+    eventually(
+        "its replicas are available",
+        ARRIVES,
+        async || match fleet.serving().await? {
             1 => Ok(()),
             serving => Err(format!("{serving} members have all replicas")),
-        }
-    })
+        },
+    )
     .await;
     fleet.witness.agrees().await;
 }
 
-/// 2863: what somebody changed in a member during an outage stayed so.
+/// Drift that happens in a member during an outage must be corrected afterwards (Karmada issue 2863).
 #[tokio::test(flavor = "multi_thread")]
 async fn what_changed_while_a_member_refused_arrives_when_it_answers_again() {
     let fleet = Fleet::with(6, &divided(), 6).await;
@@ -130,7 +132,7 @@ async fn what_changed_while_a_member_refused_arrives_when_it_answers_again() {
     for at in [0, 2] {
         runs(&fleet, &fleet.members[at..=at], 1).await;
     }
-    // `kubectl rollout status` does not say that it is done while one copy is of the version before.
+    // `kubectl rollout status` must not report success while one cluster still has the previous version.
     let path = crate::e2e::propagation::deployments_path(&fleet.namespace);
     let template = fleet
         .control_plane
@@ -142,7 +144,7 @@ async fn what_changed_while_a_member_refused_arrives_when_it_answers_again() {
         &template["status"]["observedGeneration"], generation,
         "{template}"
     );
-    // Meanwhile somebody in the member gives it less to do.
+    // Meanwhile a user scales the Deployment down in the member.
     let member = fleet.members[1].member();
     let table = member.registry.table();
     let kind = table.find_kind("apps", "Deployment").unwrap();
@@ -160,10 +162,10 @@ async fn what_changed_while_a_member_refused_arrives_when_it_answers_again() {
     fleet.witness.agrees().await;
 }
 
-/// 4991: what became of a copy while nobody could be told was never told.
+/// A status change during an outage of the control plane must be reported afterwards (Karmada issue 4991).
 #[tokio::test(flavor = "multi_thread")]
 async fn what_became_of_a_copy_while_the_control_plane_was_away_is_reported() {
-    // Simulated in any case: its controllers stand still for a while.
+    // The member is always simulated, because the test freezes its controllers.
     let alpha = Target::simulated("alpha", "eu-west-1").await;
     let mut fleet = Fleet::open(alpha, 2, &only("alpha"), 2).await;
     let healthy = async |fleet: &Fleet, wanted: bool| {
@@ -188,10 +190,10 @@ async fn what_became_of_a_copy_while_the_control_plane_was_away_is_reported() {
     healthy(&fleet, false).await;
     fleet.control_plane.kill();
     freeze(&fleet, false);
-    eventually("it serves again", ARRIVES, async || {
+    eventually("it is available again", ARRIVES, async || {
         match fleet.serving().await? {
             1 => Ok(()),
-            serving => Err(format!("{serving} serve")),
+            serving => Err(format!("available in {serving} members")),
         }
     })
     .await;
@@ -213,7 +215,7 @@ async fn a_field_that_somebody_else_applies_is_reported_and_left_alone() {
         .unwrap();
     let works = "/apis/work.karmada.io/v1alpha1/namespaces/karmada-es-alpha/works";
     eventually(
-        "the Work names the field and who holds it",
+        "the Work names the field and its manager",
         ARRIVES,
         async || {
             let works = fleet.control_plane.object(works).await?;
@@ -228,7 +230,7 @@ async fn a_field_that_somebody_else_applies_is_reported_and_left_alone() {
         },
     )
     .await;
-    throughout("it stays as it is", Duration::from_secs(2), async || {
+    throughout("it is not reverted", Duration::from_secs(2), async || {
         let copy = api.get("web").await.map_err(|error| error.to_string())?;
         match copy.spec.and_then(|spec| spec.replicas) {
             Some(5) => Ok(()),
@@ -241,10 +243,10 @@ async fn a_field_that_somebody_else_applies_is_reported_and_left_alone() {
     fleet.witness.agrees().await;
 }
 
-/// 3410, 3248: a webhook of the member and the agent changed the same fields, for ever.
+/// The agent and a member's mutating webhook must not overwrite each other in a loop (Karmada issues 3410 and 3248).
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_members_webhook_makes_of_a_workload_is_not_fought_over() {
-    // Simulated in any case: a webhook of a real cluster would be there for everybody in it.
+    // The member is always simulated, because a webhook in a real cluster would affect its other users.
     let alpha = Target::simulated("alpha", "eu-west-1").await;
     let fleet = Fleet::open(alpha, 2, &only("alpha"), 2).await;
     let member = &fleet.members[0];
@@ -267,7 +269,7 @@ async fn what_a_members_webhook_makes_of_a_workload_is_not_fought_over() {
         let mirrored = images.all(|image| image.starts_with(webhook::MIRROR));
         Ok::<_, String>((copy.metadata.generation, mirrored))
     };
-    eventually("the copy is healthy", ARRIVES, async || {
+    eventually("the workload is healthy", ARRIVES, async || {
         let binding = fleet.binding().await?;
         match &binding["status"]["aggregatedStatus"][0]["health"] {
             health if health == "Healthy" => Ok(()),
@@ -279,7 +281,7 @@ async fn what_a_members_webhook_makes_of_a_workload_is_not_fought_over() {
     let (generation, mirrored) = images().await.unwrap();
     assert!(mirrored);
     throughout(
-        "nobody changes it any more",
+        "the generation stays the same",
         Duration::from_secs(3),
         async || match images().await? {
             now if now == (generation, true) => Ok(()),
@@ -295,17 +297,17 @@ async fn a_policy_that_moves_a_workload_brings_the_new_copy_first() {
     let fleet = Fleet::with(2, &only("alpha"), 4).await;
     arrives(&fleet.members[0], "web", 2).await;
     fleet.settled(None).await;
-    // Nothing becomes ready in the new place for now.
+    // Keep the workload from becoming ready in the new cluster for now.
     let switches = &fleet.members[1].member().switches;
     switches.change(|state| state.frozen = true).unwrap();
     fleet.ask(&only("beta")).await;
     arrives(&fleet.members[1], "web", 2).await;
     throughout(
-        "the old copy serves on",
+        "the old cluster stays available",
         Duration::from_secs(3),
         async || match fleet.serving().await? {
             1 => Ok(()),
-            serving => Err(format!("{serving} serve")),
+            serving => Err(format!("available in {serving} members")),
         },
     )
     .await;
@@ -315,7 +317,7 @@ async fn a_policy_that_moves_a_workload_brings_the_new_copy_first() {
     fleet.witness.agrees().await;
 }
 
-/// A clock that is wrong in a member moves nothing, and takes nothing away.
+/// A wrong clock in a member must not cause an eviction or a deletion.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_clock_of_a_member_says_nothing_about_its_workloads() {
     let fleet = Fleet::with(6, &divided(), 6).await;
@@ -329,20 +331,22 @@ async fn the_clock_of_a_member_says_nothing_about_its_workloads() {
             .unwrap();
         fleet.change(&version(round)).await;
         runs(&fleet, &fleet.members, round).await;
-        eventually("all copies serve", ARRIVES, async || {
-            match fleet.serving().await? {
+        eventually(
+            "all replicas are available",
+            ARRIVES,
+            async || match fleet.serving().await? {
                 3 => Ok(()),
-                serving => Err(format!("{serving} serve")),
-            }
-        })
+                serving => Err(format!("available in {serving} members")),
+            },
+        )
         .await;
     }
     assert_eq!(fleet.leaving().await, Ok(Vec::new()));
     fleet.witness.agrees().await;
 }
 
-/// Neither do those of an agent and of the control plane, that are set while both run: forwards, back, and to before the start.
-/// More than that, and certificates are not valid yet.
+/// The clocks of a running agent and control plane jump forwards, backwards, and to before their start. A larger jump
+/// backwards would make the certificates not yet valid.
 #[tokio::test(flavor = "multi_thread")]
 async fn clocks_that_are_set_take_nobody_for_dead_and_move_nothing() {
     let folder = Folder::new();
@@ -370,7 +374,7 @@ async fn clocks_that_are_set_take_nobody_for_dead_and_move_nothing() {
         agent.set(of_agent);
         fleet.change(&version(round)).await;
         runs(&fleet, &fleet.members, round).await;
-        // Longer than a cluster may be silent.
+        // Five seconds exceed the grace period for missed heartbeats.
         throughout("all are Ready", Duration::from_secs(5), async || {
             for member in &fleet.members {
                 match fleet.control_plane.readiness(&member.name).await? {
@@ -380,17 +384,19 @@ async fn clocks_that_are_set_take_nobody_for_dead_and_move_nothing() {
             }
             match fleet.leaving().await? {
                 leaving if leaving.is_empty() => Ok(()),
-                leaving => Err(format!("it leaves {leaving:?}")),
+                leaving => Err(format!("evicting from {leaving:?}")),
             }
         })
         .await;
     }
-    eventually("all copies serve", ARRIVES, async || {
-        match fleet.serving().await? {
+    eventually(
+        "all replicas are available",
+        ARRIVES,
+        async || match fleet.serving().await? {
             3 => Ok(()),
-            serving => Err(format!("{serving} serve")),
-        }
-    })
+            serving => Err(format!("available in {serving} members")),
+        },
+    )
     .await;
     fleet.witness.agrees().await;
 }

@@ -1,4 +1,4 @@
-//! Every field of a policy once, and every overrider: what it asks for is what comes out.
+//! Exercises every field of a policy and every overrider once.
 
 use std::time::Duration;
 
@@ -15,15 +15,15 @@ use crate::e2e::{
     propagation::{arrives, create, deployment, deployments_path, gone},
 };
 
-/// `alpha` and `beta` in the east and with one provider, `gamma` in the west and with another; the last two in one zone. `beta` is
-/// tainted, and the tiers are gold, silver, gold. `alpha` may be a real cluster.
+/// Three members. `alpha` and `beta` share the region `east` and a provider; `gamma` is in `west` with another provider.
+/// `beta` and `gamma` share a zone. `beta` is tainted and silver; the others are gold. `alpha` may be a real cluster.
 struct House {
-    // They end first: one that outlives its member's clearing up puts everything back.
+    // Agents are dropped first, or they would recreate the objects that their members clean up.
     _agents: Vec<Agent>,
     control_plane: ControlPlane,
     members: Vec<Target>,
     namespace: String,
-    /// Looks at all copies all the time.
+    /// Watches the workloads in all members for the whole test.
     witness: Witness,
 }
 
@@ -92,7 +92,7 @@ impl House {
         create(&self.control_plane, path, object).await;
     }
 
-    /// A Deployment, and a policy for it with this spec.
+    /// Creates a Deployment and a PropagationPolicy with this spec.
     async fn place(&self, name: &str, replicas: u32, spec: &Value) {
         let body = deployment(&self.namespace, name, replicas);
         self.create(&deployments_path(&self.namespace), &body).await;
@@ -104,7 +104,7 @@ impl House {
     }
 }
 
-/// A workload's name and replicas, its placement, and replicas by cluster.
+/// A workload's name, replicas and placement, and the expected replicas per cluster.
 type Placed = (&'static str, u32, Value, &'static [(&'static str, i64)]);
 
 #[tokio::test(flavor = "multi_thread")]
@@ -186,7 +186,7 @@ async fn a_placement_goes_where_each_of_its_fields_says() {
         (
             "by-room",
             4,
-            // These two have the same room, and alpha may be a real cluster.
+            // These two have the same capacity, whereas alpha may be a real cluster.
             json!({"clusterTolerations": tolerates, "clusterAffinity": {"clusterNames": ["beta", "gamma"]},
                 "replicaScheduling": {"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Weighted",
                     "weightPreference": {"dynamicWeight": "AvailableReplicas"}}}),
@@ -204,7 +204,7 @@ async fn a_placement_goes_where_each_of_its_fields_says() {
     house.witness.agrees().await;
 }
 
-/// Nothing goes back by itself, and whoever wants it to says so.
+/// A workload does not return to its first affinity term on its own. A WorkloadRebalancer has to request that.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_workload_goes_back_to_its_first_choice_when_it_is_asked_for() {
     let house = House::open().await;
@@ -228,7 +228,7 @@ async fn a_workload_goes_back_to_its_first_choice_when_it_is_asked_for() {
     house.create(path, &request).await;
     placed(control_plane, namespace, "web", &[("alpha", 1)]).await;
     let path = format!("{path}/back");
-    eventually("it is written down", ARRIVES, async || {
+    eventually("the results are recorded", ARRIVES, async || {
         let request = control_plane.object(&path).await?;
         let observed = request["status"]["observedWorkloads"].as_array();
         let results = observed.into_iter().flatten().map(|one| &one["result"]);
@@ -242,7 +242,7 @@ async fn a_workload_goes_back_to_its_first_choice_when_it_is_asked_for() {
     house.witness.agrees().await;
 }
 
-/// What stands in the template counts where the policy says so, and what another scheduler decides where it names one.
+/// A policy can inherit the spread constraints of the pod template, or name an external scheduler.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_policy_can_leave_the_choice_to_others() {
     let house = House::open().await;
@@ -252,7 +252,7 @@ async fn a_policy_can_leave_the_choice_to_others() {
             "labelSelector": {"matchLabels": {"app": "inherits"}}}]);
     let deployments = deployments_path(&house.namespace);
     house.create(&deployments, &workload).await;
-    // The regions of these two are known, and alpha may be a real cluster.
+    // The nodes of these two have known regions, whereas alpha may be a real cluster.
     let inherits = policy(
         "inherits",
         &json!({"inheritTopologySpreadConstraints": true, "clusterAffinity": {"clusterNames": ["beta", "gamma"]},
@@ -275,7 +275,7 @@ async fn a_policy_can_leave_the_choice_to_others() {
         "/apis/work.karmada.io/v1alpha2/namespaces/{}/resourcebindings/left-deployment",
         house.namespace
     );
-    eventually("it waits for that scheduler", ARRIVES, async || {
+    eventually("it waits for the scheduler", ARRIVES, async || {
         let binding = house.control_plane.object(&binding).await?;
         let said = binding["status"]["conditions"].to_string();
         if said.contains("left to") && binding["spec"]["clusters"].is_null() {
@@ -307,8 +307,8 @@ async fn a_taint_policy_keeps_work_out_while_its_conditions_hold() {
     house.create(path, &taints).await;
     let gamma = "/apis/cluster.karmada.io/v1alpha1/clusters/gamma";
     for (status, tainted) in [("False", true), ("True", false)] {
-        // As a program does that looks after such a condition: again, where the agent wrote in between.
-        eventually("its condition is written", ARRIVES, async || {
+        // Set the condition as an external controller would, retrying on a conflict with the agent's writes.
+        eventually("the condition is written", ARRIVES, async || {
             let mut cluster = house.control_plane.object(gamma).await?;
             let conditions = cluster["status"]["conditions"].as_array_mut();
             let conditions = conditions.ok_or("no conditions")?;
@@ -330,7 +330,7 @@ async fn a_taint_policy_keeps_work_out_while_its_conditions_hold() {
             }
         })
         .await;
-        eventually("its taints follow", ARRIVES, async || {
+        eventually("the taints are updated", ARRIVES, async || {
             let cluster = house.control_plane.object(gamma).await?;
             let taints = cluster["spec"]["taints"].to_string();
             if taints.contains("quarantine") == tainted {
@@ -380,15 +380,19 @@ async fn a_policy_holds_back_and_leaves_behind_what_it_says() {
         member.client.clone(),
         &house.namespace,
     );
-    throughout("it is held back", Duration::from_secs(1), async || {
-        for name in ["held", "held-here"] {
-            let copy = api.get_opt(name).await.map_err(|error| error.to_string())?;
-            if copy.is_some() {
-                return Err(format!("{name} is there"));
+    throughout(
+        "nothing is dispatched",
+        Duration::from_secs(1),
+        async || {
+            for name in ["held", "held-here"] {
+                let copy = api.get_opt(name).await.map_err(|error| error.to_string())?;
+                if copy.is_some() {
+                    return Err(format!("{name} was dispatched"));
+                }
             }
-        }
-        Ok(())
-    })
+            Ok(())
+        },
+    )
     .await;
     let path = policies(&house.namespace);
     house
@@ -399,7 +403,7 @@ async fn a_policy_holds_back_and_leaves_behind_what_it_says() {
         .await;
     arrives(member, "held", 1).await;
 
-    // A move leaves nothing behind, so that the workload can come back; its end does.
+    // Rescheduling does not preserve the workload in the old cluster, so that it can return. Deleting the template does.
     for (here, there) in [(2, 0), (0, 2)] {
         let (here, there) = (&house.members[here], &house.members[there]);
         let moved =
@@ -415,7 +419,7 @@ async fn a_policy_holds_back_and_leaves_behind_what_it_says() {
         .await
         .unwrap();
     assert!(answer.code.is_success(), "{}", answer.text());
-    eventually("it is nobody's", ARRIVES, async || {
+    eventually("it is released", ARRIVES, async || {
         let copy = api.get("kept").await.map_err(|error| error.to_string())?;
         let labels = copy.metadata.labels.unwrap_or_default();
         let notes = copy.metadata.annotations.unwrap_or_default();
@@ -496,7 +500,7 @@ async fn copies_differ_by_every_overrider() {
     ]);
     assert_eq!(found(2).await, west);
 
-    // A field that is a document itself.
+    // The field overrider edits a JSON document inside a string field.
     let config = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "settings"},
         "data": {"app.json": "{\"side\":\"east\",\"port\":80}"}});
     let inner = json!({
@@ -515,29 +519,25 @@ async fn copies_differ_by_every_overrider() {
         json!([{"apiVersion": "v1", "kind": "ConfigMap", "name": "settings"}]);
     house.create(&policies(&house.namespace), &policy).await;
     let api = Api::<ConfigMap>::namespaced(house.members[2].client.clone(), &house.namespace);
-    eventually(
-        "the document in the field is changed",
-        ARRIVES,
-        async || {
-            let config = api
-                .get("settings")
-                .await
-                .map_err(|error| error.to_string())?;
-            let text = config.data.and_then(|data| data.get("app.json").cloned());
-            let inner: Value = serde_json::from_str(&text.unwrap_or_default()).unwrap_or_default();
-            if inner == json!({"side": "west", "port": 80}) {
-                Ok(())
-            } else {
-                Err(inner.to_string())
-            }
-        },
-    )
+    eventually("the embedded document is overridden", ARRIVES, async || {
+        let config = api
+            .get("settings")
+            .await
+            .map_err(|error| error.to_string())?;
+        let text = config.data.and_then(|data| data.get("app.json").cloned());
+        let inner: Value = serde_json::from_str(&text.unwrap_or_default()).unwrap_or_default();
+        if inner == json!({"side": "west", "port": 80}) {
+            Ok(())
+        } else {
+            Err(inner.to_string())
+        }
+    })
     .await;
     house.witness.agrees().await;
 }
 
-/// It was written for what it fits. Regression: where it did not fit a namespace, nothing could go there that was in it, and the
-/// log had a line for every namespace, cluster and look.
+/// An override policy without selectors may not apply cleanly to a Namespace. That must not block the Namespace or the objects
+/// in it, and must be reported once instead of for every namespace, cluster and reconcile.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_override_policy_for_everything_keeps_no_namespace_away() {
     let house = House::open().await;

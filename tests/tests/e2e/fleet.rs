@@ -1,4 +1,4 @@
-//! A fleet of three with a workload, for tests that break something; its copies are watched all the time.
+//! A fixture for fault injection: three members and one workload, whose invariants are checked for the whole test.
 
 use evenkeel_tests::harness::{Agent, ControlPlane, Limits, Target, Timings, Witness, eventually};
 use k8s_openapi::api::apps::v1::Deployment;
@@ -16,36 +16,36 @@ const FLAGS: &[&str] = &[
     "--failover-interval=100ms",
 ];
 
-/// What the control plane is called among the programs.
+/// The name that identifies the control plane to the `variables` callback of `Fleet::with_env`.
 pub const CONTROL_PLANE: &str = "control-plane";
 
 /// Three members, and a workload named `web` in some of them.
 pub struct Fleet {
-    // They end first: one that outlives its member's clearing up puts everything back.
+    // Agents are dropped first, or they would recreate the objects that their members clean up.
     pub agents: Vec<Agent>,
     pub control_plane: ControlPlane,
     pub members: Vec<Target>,
     pub namespace: String,
-    /// Where the workload is, of those that have one place for it.
+    /// The index of the member that the workload was first scheduled to, if it runs in a single cluster.
     pub from: usize,
-    /// Looks at the workload's copies all the time.
+    /// Watches the workload in all members for the whole test.
     pub witness: Witness,
 }
 
 impl Fleet {
-    /// A workload of two replicas in one cluster of all. `spec`: what else its policy asks for.
+    /// Starts a fleet with two replicas in any one cluster. `spec` holds further fields of the policy.
     pub async fn start(spec: &Value) -> Self {
         Self::in_one_of(Target::start("alpha").await, spec).await
     }
 
-    /// The same with this one for the first member.
+    /// Does the same as `start`, with `first` as the first member.
     pub async fn in_one_of(first: Target, spec: &Value) -> Self {
         let one = json!({"spreadConstraints": [{"spreadByField": "cluster", "minGroups": 1, "maxGroups": 1}]});
         let mut policy = json!({"propagateDeps": true, "placement": one});
         for (field, value) in spec.as_object().into_iter().flatten() {
             policy[field] = value.clone();
         }
-        // Two, and the two of the copy that it leaves.
+        // The limit allows for two replicas in the new cluster and two in the old one during an eviction.
         let mut fleet = Self::open(first, 2, &policy, 4).await;
         let chosen = fleet.settled(None).await;
         let place = fleet.members.iter().position(|one| one.name == chosen);
@@ -54,17 +54,17 @@ impl Fleet {
         fleet
     }
 
-    /// A workload, and a policy with this spec; never more replicas over the fleet than `most`.
+    /// Starts a fleet with a workload and a policy with this spec. The fleet must never exceed `max_replicas` in total.
     pub async fn with(replicas: u32, spec: &Value, most: i64) -> Self {
         Self::open(Target::start("alpha").await, replicas, spec, most).await
     }
 
-    /// The same with this one for the first member. The others are simulated in any case.
+    /// Does the same as `with_policy`, with `first` as the first member. The other members are always simulated.
     pub async fn open(first: Target, replicas: u32, spec: &Value, most: i64) -> Self {
         Self::open_in(first, replicas, spec, most, |_| Vec::new()).await
     }
 
-    /// The same with variables for each program: the control plane, and the agents by the names of their clusters.
+    /// Does the same as `with_first_member`, with environment variables for the control plane and each agent (by cluster name).
     pub async fn open_in(
         first: Target,
         replicas: u32,
@@ -84,7 +84,7 @@ impl Fleet {
             .collect();
         let namespace = members[0].namespace.clone();
         for member in &mut members {
-            // What a cluster serves comes a little later than that it is Ready, and decides as well.
+            // A cluster reports its API enablements shortly after it turns Ready, and scheduling depends on them.
             control_plane.reported(&member.name, JOINS).await;
             member.namespace.clone_from(&namespace);
         }
@@ -118,7 +118,7 @@ impl Fleet {
         }
     }
 
-    /// Changes an object of the control plane by a merge patch.
+    /// Applies a merge patch to an object in the control plane.
     pub async fn patch(&self, path: &str, change: &Value) {
         let endpoint = self.control_plane.admin_endpoint();
         let mut connection = endpoint.connect().await.unwrap();
@@ -126,13 +126,13 @@ impl Fleet {
         assert!(answer.code.is_success(), "{}", answer.text());
     }
 
-    /// Changes the workload's template.
+    /// Applies a merge patch to the workload's resource template.
     pub async fn change(&self, change: &Value) {
         let path = format!("{}/web", deployments_path(&self.namespace));
         self.patch(&path, change).await;
     }
 
-    /// Changes its policy.
+    /// Applies a merge patch to the policy's spec.
     pub async fn ask(&self, change: &Value) {
         let namespace = &self.namespace;
         let path = format!(
@@ -152,7 +152,7 @@ impl Fleet {
         self.control_plane.object(&self.binding_path()).await
     }
 
-    /// Lets go of the copies that are kept for good.
+    /// Sets `suppressDeletion` to false on all graceful eviction tasks.
     pub async fn let_go(&self) {
         let mut tasks = self.binding().await.unwrap()["spec"]["gracefulEvictionTasks"].take();
         for task in tasks.as_array_mut().into_iter().flatten() {
@@ -162,7 +162,7 @@ impl Fleet {
         self.patch(&self.binding_path(), &change).await;
     }
 
-    /// Until the workload is healthy in one cluster, another one than `not`, and on its way out of none.
+    /// Waits until the workload is healthy in a single cluster other than `excluded`, with no eviction task. Returns its name.
     pub async fn settled(&self, not: Option<&str>) -> String {
         let deadline = ARRIVES * 2;
         eventually("healthy in one cluster", deadline, async || {
@@ -199,12 +199,12 @@ impl Fleet {
             .map_err(|error| error.to_string())
     }
 
-    /// Until a member has no copy.
+    /// Waits until the workload is deleted from a member.
     pub async fn pruned(&self, member: &Target) {
-        let what = format!("no copy is left in {}", member.name);
+        let what = format!("web is deleted from {}", member.name);
         eventually(&what, ARRIVES, async || {
             if self.has_copy(member).await? {
-                Err("there is one".to_owned())
+                Err("it still exists".to_owned())
             } else {
                 Ok(())
             }
@@ -212,7 +212,7 @@ impl Fleet {
         .await;
     }
 
-    /// Members in which all replicas are available.
+    /// Counts the members that have exactly two available replicas.
     pub async fn serving(&self) -> Result<usize, String> {
         let mut serving = 0;
         for member in &self.members {

@@ -1,4 +1,4 @@
-//! Hosted clusters as a person has them: kubectl on one side, the clouds' console on the other.
+//! Hosted clusters from a user's view: edits through kubectl and through the consoles of the simulated clouds.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::e2e::ARRIVES;
 
-/// What is to be seen nowhere.
+/// A marker credential that must appear nowhere but in the Secrets.
 const MARK: &str = "m4rked-cr3dential";
 const HOSTED: &str = "/apis/hosted.evenkeel.io/v1alpha1/hostedclusters";
 
@@ -63,7 +63,7 @@ spec:
     - {name: blue, initialNodeCount: 1}
 "#;
 
-/// The field with the tags in a config, and where they are in the cloud's document.
+/// For each cluster: its name, the JSON pointer to its tags in the HostedCluster, and the pointer in the cloud's resource.
 const TAGS: [(&str, &str, &str); 3] = [
     ("azure", "/spec/aksConfig/tags", "/tags"),
     ("amazon", "/spec/eksConfig/tags", "/tags"),
@@ -155,7 +155,7 @@ impl Sky {
         self.cloud.edit(name, &edit).expect("a cluster");
     }
 
-    /// Everything that people and files see.
+    /// Returns the log, objects, events and metrics that the control plane exposes.
     async fn shown(&mut self) -> String {
         let mut shown = self.control_plane.process().log();
         for words in [
@@ -219,7 +219,7 @@ async fn hosted_clusters_in_three_clouds() {
     clusters_tell_of_their_clouds(&sky).await;
 
     for (name, here, there) in TAGS {
-        // Edited in the console: taken over.
+        // An edit in the console is adopted into the spec.
         sky.edit(name, format!("{there}/console"), "yes", 0);
         let both = json!({"team": "a", "console": "yes"});
         sky.until(name, "adopted", |object| {
@@ -227,7 +227,7 @@ async fn hosted_clusters_in_three_clouds() {
         })
         .await;
 
-        // Edited on both sides: while the console's edit is on its way nothing is decided, and then there are two.
+        // Both sides edit one tag. Nothing is merged while the cloud's operation runs, and then the two values conflict.
         sky.edit(name, format!("{there}/team"), "theirs", 3_600);
         let (spec, field) = here
             .strip_prefix("/spec/")
@@ -240,9 +240,9 @@ async fn hosted_clusters_in_three_clouds() {
             .await;
         sky.cloud.finish(name).expect("a cluster");
         let is_held = |object: &Value| object["status"]["conflicts"][0]["upstream"] == "theirs";
-        sky.until(name, "held", is_held).await;
+        sky.until(name, "conflict", is_held).await;
         let is_there = format!("{there}/other");
-        eventually("the rest goes on", ARRIVES, async || {
+        eventually("the other tag is applied", ARRIVES, async || {
             let state = sky.cloud.state(name).unwrap_or_default();
             let document = if name == "amazon" {
                 &state["cluster"]
@@ -250,7 +250,7 @@ async fn hosted_clusters_in_three_clouds() {
                 &state
             };
             let found = document.pointer(&is_there) == Some(&json!("1"));
-            found.then_some(()).ok_or("not there yet")
+            found.then_some(()).ok_or("the tag is missing")
         })
         .await;
         let described = sky.kubectl.ok(&["describe", "hostedcluster", name]).await;
@@ -278,16 +278,16 @@ async fn hosted_clusters_in_three_clouds() {
 
     nothing_of_a_credential_is_seen(&mut sky).await;
 
-    // They go, and their clusters with them.
+    // Deleting the HostedClusters deletes the clusters in the clouds.
     sky.kubectl
         .ok(&["delete", "hostedclusters", "--all", "--timeout=50s"])
         .await;
     for (name, ..) in TAGS {
-        assert!(sky.cloud.state(name).is_none(), "{name} is gone");
+        assert!(sky.cloud.state(name).is_none(), "{name} is deleted");
     }
 }
 
-/// A HostedCluster and the Cluster of its name are one thing to whoever lists clusters.
+/// Checks that `kubectl get clusters -o wide` shows the details of the HostedCluster with the same name.
 async fn clusters_tell_of_their_clouds(sky: &Sky) {
     let want = [
         ("amazon", ["EKS", "1.34", "Active"]),
@@ -300,10 +300,10 @@ async fn clusters_tell_of_their_clouds(sky: &Sky) {
         let apply = ["apply", "-f", "-"];
         sky.kubectl.ok_with(&apply, &cluster.to_string()).await;
     }
-    eventually("clusters tell of their clouds", ARRIVES, async || {
+    eventually("the hosted columns are filled", ARRIVES, async || {
         let table = sky.kubectl.ok(&["get", "clusters", "-o", "wide"]).await;
         let mut lines = table.lines();
-        // Cells may be empty: each is where its column begins.
+        // Cells may be empty, so each one is read at the offset of its column header.
         let header = lines.next().unwrap_or_default();
         let columns = ["PROVIDER", "HOSTED-VERSION", "HOSTED-PHASE"];
         let columns = columns.map(|column| header.find(column).unwrap_or(header.len()));
@@ -317,9 +317,9 @@ async fn clusters_tell_of_their_clouds(sky: &Sky) {
     .await;
 }
 
-/// Not even when clouds repeat what they were sent, or a key is refused.
+/// Checks that no credential leaks, even if a cloud echoes it in an error or rejects it.
 async fn nothing_of_a_credential_is_seen(sky: &mut Sky) {
-    // What Google is sent is a signature, which is another one each time.
+    // Google is left out because it receives a different signature each time, not the key.
     for path in ["managedClusters", "/clusters/amazon"] {
         let fault = json!({"kind": "refused", "method": "GET", "path": path, "status": 400, "code": format!("Bad{MARK}"),
             "message": format!("what is {MARK}, Bearer {MARK}?")});
@@ -332,7 +332,7 @@ async fn nothing_of_a_credential_is_seen(sky: &mut Sky) {
                 .to_string()
                 .contains("[redacted]")
         };
-        sky.until(name, "the cloud's words are told", is_told).await;
+        sky.until(name, "the error is redacted", is_told).await;
     }
     let wrong = format!("another-{MARK}");
     for (name, key) in [
@@ -348,7 +348,7 @@ async fn nothing_of_a_credential_is_seen(sky: &mut Sky) {
                 .to_string()
                 .contains("\"Refused\"")
         };
-        sky.until(name, "the key is refused", is_refused).await;
+        sky.until(name, "the key is rejected", is_refused).await;
         let patch = json!({"stringData": {key: MARK}}).to_string();
         sky.kubectl
             .ok(&["-n", "clouds", "patch", "secret", name, "-p", &patch])
@@ -358,7 +358,7 @@ async fn nothing_of_a_credential_is_seen(sky: &mut Sky) {
                 .to_string()
                 .contains("\"Accepted\"")
         };
-        sky.until(name, "the key is good", is_well).await;
+        sky.until(name, "the key is accepted", is_well).await;
     }
     let shown = sky.shown().await;
     for word in [
@@ -366,7 +366,7 @@ async fn nothing_of_a_credential_is_seen(sky: &mut Sky) {
         "evenkeel_hosted_calls_total",
         "evenkeel_hosted_conflicts",
     ] {
-        assert!(shown.contains(word), "{word} is not there");
+        assert!(shown.contains(word), "{word} is missing");
     }
     let base64 = {
         use base64::{Engine as _, prelude::BASE64_STANDARD};
@@ -393,9 +393,9 @@ async fn nothing_of_a_credential_is_seen(sky: &mut Sky) {
                 .take(600)
                 .collect::<String>()
         });
-        assert_eq!(around, None, "a credential is seen");
+        assert_eq!(around, None, "a credential leaked");
     }
-    // The search would find it where it is.
+    // As a control, the same search finds the marker in the Secrets.
     let secrets = sky
         .kubectl
         .ok(&["-n", "clouds", "get", "secrets", "-o", "json"])

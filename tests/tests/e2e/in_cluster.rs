@@ -1,5 +1,5 @@
-//! The agent as its manifest installs it: with the rights of its service account, and its identity in a Secret of the
-//! member.
+//! The agent as its manifest installs it: with the RBAC permissions of its service account, and with its client certificate
+//! in a Secret of the member.
 
 use std::time::Duration;
 
@@ -26,19 +26,19 @@ struct Installed {
     agent: Agent,
     member: Target,
     objects: Objects,
-    /// Where the agent lives.
+    /// The namespace that the agent is installed in.
     home: String,
     control_plane: ControlPlane,
 }
 
 impl Installed {
-    /// `change` is what the user edited in the manifest.
+    /// Installs the agent. `change` edits the manifest first, as a user might.
     async fn start(change: impl FnOnce(&str) -> String) -> Self {
         ServiceAccount::require_mount_namespace();
         let control_plane = ControlPlane::start().await;
         let member = Target::real("alpha", 0).await;
         let objects = Objects(member.client.clone());
-        // Names of the test's own: another agent may be at home in a real cluster.
+        // Use unique names, because a real cluster may already have an agent installed.
         let home = format!("{}-agent", member.namespace);
         member.look_after(&home);
         let printed =
@@ -50,7 +50,7 @@ impl Installed {
             member.take_away(&format!("{ROLES}/{own}"));
             member.take_away(&format!("{}/{own}", ROLES.replace("roles", "rolebindings")));
         }
-        // The test itself is the one replica.
+        // The test runs the agent itself, so the Deployment must not start a pod.
         assert!(manifest.contains("replicas: 1"), "{manifest}");
         let manifest = manifest.replace("replicas: 1", "replicas: 0");
         member
@@ -86,7 +86,7 @@ impl Installed {
         }
     }
 
-    /// What the member keeps of the agent's identity.
+    /// Returns the agent's certificate and key from its Secret in the member.
     async fn identity(&self) -> Result<String, String> {
         let path = format!(
             "/api/v1/namespaces/{}/secrets/evenkeel-agent-identity",
@@ -107,7 +107,7 @@ impl Installed {
             ARRIVES,
             async || match self.objects.get(path).await {
                 Ok(Some(object)) => Ok(object),
-                Ok(None) => Err("not there".to_owned()),
+                Ok(None) => Err("not found".to_owned()),
                 Err(error) => Err(error.to_string()),
             },
         )
@@ -121,13 +121,13 @@ fn decoded(secret: &Value, key: &str) -> Option<String> {
     String::from_utf8(bytes).ok()
 }
 
-/// Whatever looks at pods in the member lets the agent's in.
+/// Asserts that the member's admission control accepts the agent's pod.
 async fn pod_is_admitted(objects: &Objects, namespace: &str, template: &Value) {
     let mut pod = template.clone();
     pod["apiVersion"] = "v1".into();
     pod["kind"] = "Pod".into();
     pod["metadata"]["name"] = "evenkeel-agent".into();
-    // A quota takes nobody in before a controller has counted, and there may be none.
+    // A ResourceQuota admits no pod until its status is set, and the member may have no controller that sets it.
     let quota =
         format!("/api/v1/namespaces/{namespace}/resourcequotas/evenkeel-agent-priority/status");
     let counted = json!({"status": {"hard": {"pods": "10"}, "used": {"pods": "0"}}});
@@ -229,11 +229,11 @@ async fn an_agent_with_the_rights_of_its_manifest_delivers_any_kind_and_is_refus
     let log = installed.agent.process().log();
     for word in ["orbidden", "nauthorized"] {
         let line = log.lines().find(|line| line.contains(word));
-        assert_eq!(line, None, "the agent was refused something");
+        assert_eq!(line, None, "a request of the agent was denied");
     }
 }
 
-/// The manifest with the narrow role of the manual.
+/// Returns the manifest with the restricted role of deploy/examples/agent-narrow-role.yaml.
 fn for_applications(manifest: &str) -> String {
     let role = include_str!("../../../deploy/examples/agent-narrow-role.yaml");
     let (_, rules) = role
@@ -267,7 +267,7 @@ async fn an_agent_that_may_bring_applications_only_says_what_it_was_refused() {
     let policies = "/apis/policy.karmada.io/v1alpha1/clusterpropagationpolicies";
     create(control_plane, policies, &policy).await;
     arrives(&installed.member, "web", 1).await;
-    eventually("the Work says what was refused", ARRIVES, async || {
+    eventually("the Work reports the denial", ARRIVES, async || {
         let works = "/apis/work.karmada.io/v1alpha1/namespaces/karmada-es-alpha/works";
         let works = control_plane.object(works).await?;
         let works = works["items"].as_array().cloned().unwrap_or_default();
@@ -302,7 +302,7 @@ async fn an_agent_in_a_pod_keeps_its_identity_in_the_member_and_renews_it_there(
     assert_eq!(requests(&installed.control_plane).await, signed);
     assert_eq!(installed.identity().await, Ok(identity));
 
-    // In place of what it has, a certificate of which two thirds are over.
+    // Replace the agent's certificate with one that is past two thirds of its lifetime.
     installed.agent.kill();
     let left = Duration::from_secs(20);
     let validity = Validity {
@@ -326,9 +326,9 @@ async fn an_agent_in_a_pod_keeps_its_identity_in_the_member_and_renews_it_there(
     let change = json!({"stringData": {"client.pem": short}});
     installed.objects.merge(&path, &change).await.unwrap();
     installed.agent.start_again();
-    eventually("another certificate is in the Secret", left, async || {
+    eventually("the certificate is renewed", left, async || {
         if installed.identity().await? == short {
-            Err("still the short one".to_owned())
+            Err("the certificate is unchanged".to_owned())
         } else {
             Ok(())
         }

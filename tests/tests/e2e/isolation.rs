@@ -1,4 +1,4 @@
-//! The agent of one cluster can do nothing to another, whatever the verb and the kind.
+//! Authorization of agents: the agent of one cluster has no access to another cluster, for any verb and kind.
 
 use evenkeel_tests::{harness::ControlPlane, wire::Connection};
 use http::{Method, StatusCode};
@@ -8,7 +8,7 @@ const CLUSTERS: &str = "/apis/cluster.karmada.io/v1alpha1/clusters";
 const WORK: &str = "/apis/work.karmada.io/v1alpha1/namespaces";
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/karmada-cluster/leases";
 
-/// Every way of asking for something.
+/// Returns a request for each verb on an object: method, path, content type and body.
 fn asks(collection: &str, name: &str, body: &Value) -> Vec<(Method, String, &'static str, String)> {
     let one = format!("{collection}/{name}");
     let text = body.to_string();
@@ -79,7 +79,7 @@ async fn populated() -> ControlPlane {
     }
     for namespace in ["karmada-es-alpha", "karmada-es-beta"] {
         evenkeel_tests::harness::eventually(
-            "the execution namespace is there",
+            "the execution namespace exists",
             crate::e2e::ARRIVES,
             async || {
                 control_plane
@@ -201,7 +201,7 @@ async fn an_agent_can_do_nothing_to_another_cluster() {
         for ask in asks(&collection, name, &body) {
             let what = format!("{} {}", ask.0, ask.1);
             let code = code(&mut connection, ask).await;
-            // A path that there is not tells nothing of the other cluster either.
+            // A 404 for a missing status subresource reveals nothing about the other cluster either.
             let refused = matches!(code, StatusCode::FORBIDDEN)
                 || (code == StatusCode::NOT_FOUND && what.contains("/status"));
             assert!(refused, "{what}: {code}");
@@ -287,7 +287,7 @@ async fn an_agent_gets_no_certificate_for_another_name() {
         if answer.code == StatusCode::FORBIDDEN {
             continue;
         }
-        // Taken, it must never be signed.
+        // A CSR that was accepted must never be signed.
         evenkeel_tests::harness::throughout(
             "it is not signed",
             std::time::Duration::from_secs(2),

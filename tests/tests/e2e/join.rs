@@ -1,4 +1,4 @@
-//! Joining by token.
+//! Cluster registration with a bootstrap token.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -101,7 +101,7 @@ async fn a_wrong_authority_pin_is_refused_and_said() {
     flags[pin] = format!("sha256:{}", "0".repeat(64));
     let mut agent = Agent::start("alpha", &flags, &member.kubeconfig, &control_plane, &[]);
     eventually(
-        "the agent says what is wrong",
+        "the agent logs the pin mismatch",
         Duration::from_secs(20),
         async || {
             let log = agent.process().log();
@@ -133,7 +133,7 @@ async fn a_token_for_one_cluster_enrols_no_other() {
     flags[name] = flags[name].replace("alpha", "beta");
     let mut agent = Agent::start("beta", &flags, &member.kubeconfig, &control_plane, &[]);
     eventually(
-        "the agent is told that it may not",
+        "the agent logs the denial",
         Duration::from_secs(20),
         async || {
             let log = agent.process().log();
@@ -152,21 +152,23 @@ async fn a_token_for_one_cluster_enrols_no_other() {
     );
 }
 
-/// As `kubectl delete cluster alpha` does, until it is gone.
+/// Deletes the Cluster `alpha` and waits until it is removed, as `kubectl delete` does.
 async fn delete_cluster(control_plane: &ControlPlane) {
     let admin = control_plane.admin_endpoint();
     let deleted = admin.once(Method::DELETE, CLUSTER, None).await.unwrap();
     assert!(deleted.code.is_success(), "{}", deleted.text());
-    eventually("the Cluster is gone", JOINS, async || {
-        match control_plane.object(CLUSTER).await {
-            Ok(_) => Err("it is there"),
+    eventually(
+        "the Cluster is deleted",
+        JOINS,
+        async || match control_plane.object(CLUSTER).await {
+            Ok(_) => Err("it still exists"),
             Err(_) => Ok(()),
-        }
-    })
+        },
+    )
     .await;
 }
 
-/// The flags that join `alpha`, with a fresh token in this file instead of among them.
+/// Writes a new token to `file`, and returns the flags that join `alpha` with `--token-file`.
 fn join_flags_by_file(control_plane: &ControlPlane, file: &Path) -> Vec<String> {
     let mut flags = control_plane.join_flags("alpha");
     let token = flags
@@ -179,7 +181,7 @@ fn join_flags_by_file(control_plane: &ControlPlane, file: &Path) -> Vec<String> 
     flags
 }
 
-/// Regression: an agent that was restarted made its Cluster anew, with the certificate that it had, and got workloads and Secrets
+/// A restarted agent must not recreate its deleted Cluster with its old certificate, which would give it workloads and Secrets
 /// again.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_cluster_comes_back_by_a_new_token_only() {
@@ -190,19 +192,19 @@ async fn a_removed_cluster_comes_back_by_a_new_token_only() {
     let before = agent.identity();
     delete_cluster(&control_plane).await;
 
-    // Neither its certificate nor its token counts any more, whatever is restarted.
+    // The old certificate and token stay invalid across restarts of both programs.
     control_plane.start_again().await;
     agent.start_again();
     let process = agent.process();
-    eventually("the agent gives up", JOINS, async || {
-        process.ended().ok_or("it runs")
+    eventually("the agent exits", JOINS, async || {
+        process.ended().ok_or("it is still running")
     })
     .await;
     let log = agent.process().log();
     assert!(log.contains("was removed from the fleet"), "{log}");
     assert!(control_plane.object(CLUSTER).await.is_err());
 
-    // The old identity still lies where it was.
+    // The old certificate is still on disk.
     agent.start_again_with_token(&control_plane);
     control_plane.turns("alpha", "True", JOINS).await;
     let now = agent.identity();
@@ -213,8 +215,7 @@ async fn a_removed_cluster_comes_back_by_a_new_token_only() {
     }
 }
 
-/// Regression: an agent that ran when its Cluster was deleted had to be started again by hand, also where a new token was in its
-/// file.
+/// An agent whose Cluster is deleted must rejoin without a restart once its token file has a new token.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_agent_comes_back_by_a_new_token_in_its_file() {
     let control_plane = ControlPlane::start().await;
@@ -225,14 +226,14 @@ async fn a_running_agent_comes_back_by_a_new_token_in_its_file() {
     let mut agent = Agent::start("alpha", &flags, &member.kubeconfig, &control_plane, &[]);
     control_plane.turns("alpha", "True", JOINS).await;
     let wanted = format!("put a new token into {}", file.display());
-    // Started again while it waits, it waits on.
+    // The agent keeps waiting for a token after a restart.
     for restarts in [false, true] {
         if restarts {
             agent.start_again();
         } else {
             delete_cluster(&control_plane).await;
         }
-        eventually("the agent says what to do", JOINS, async || {
+        eventually("the agent asks for a token", JOINS, async || {
             match agent.health("/readyz?verbose").await? {
                 (503, body) if body.contains(&wanted) => Ok(()),
                 (code, body) => Err(format!("{code}: {body}")),
@@ -241,10 +242,10 @@ async fn a_running_agent_comes_back_by_a_new_token_in_its_file() {
         .await;
     }
     throughout(
-        "it stays away",
+        "the agent does not rejoin",
         Duration::from_secs(3),
         async || match control_plane.object(CLUSTER).await {
-            Ok(_) => Err("there is a Cluster"),
+            Ok(_) => Err("the Cluster exists"),
             Err(_) => Ok(()),
         },
     )

@@ -1,7 +1,7 @@
-//! Clients read and write through all replicas while replicas and members of etcd are killed, paused and cut off. What they
-//! saw of each object has an order that explains it: nothing acknowledged is lost, nobody reads the past, no two win.
+//! Linearizability: clients read and write through all replicas while replicas and etcd members are killed, paused and
+//! partitioned. Each object's history must show no lost write, no stale read, and no two conflicting writes that succeed.
 //!
-//! It takes 20 seconds, or what `EVENKEEL_LINEARIZABLE` says (`30m`).
+//! The test runs for 20 seconds, or for the duration in `EVENKEEL_LINEARIZABLE` (such as `30m`).
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -25,13 +25,13 @@ use tokio_util::sync::CancellationToken;
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const CLIENTS: usize = 8;
-/// Objects that are in use at a time.
+/// The number of objects in use at a time.
 const OBJECTS: usize = 3;
-/// After so many calls an object is left alone, and a new one takes its place: the search for an order stays short.
+/// An object is replaced with a new one after this many calls, which keeps the linearizability check fast.
 const CALLS: usize = 120;
 const DEADLINE: Duration = Duration::from_secs(3);
 
-/// How long clients go on: `EVENKEEL_LINEARIZABLE`.
+/// Returns how long the clients run: `EVENKEEL_LINEARIZABLE`, or 20 seconds.
 fn span() -> Duration {
     std::env::var("EVENKEEL_LINEARIZABLE").map_or(Duration::from_secs(20), |text| {
         humantime::parse_duration(&text)
@@ -39,7 +39,7 @@ fn span() -> Duration {
     })
 }
 
-/// What was seen of every object.
+/// The history of operations on every object.
 struct Record {
     origin: Instant,
     values: AtomicU64,
@@ -81,7 +81,7 @@ impl Record {
     }
 }
 
-/// The value in an object, and its resourceVersion.
+/// Returns the value and the resourceVersion of the object in a response.
 fn state(answer: &Answer) -> Option<(u64, String)> {
     let object = answer.json().ok()?;
     let value = object["data"]["value"].as_str()?.parse().ok()?;
@@ -89,7 +89,7 @@ fn state(answer: &Answer) -> Option<(u64, String)> {
     Some((value, version.to_owned()))
 }
 
-/// What an answer means. `None`: it had no effect, and tells nothing.
+/// Interprets a response. Returns `None` if the call had no effect and observed nothing.
 fn outcome(call: Call, answer: &Result<Answer, WireError>) -> Option<Outcome> {
     let is_read = call == Call::Read;
     let Ok(answer) = answer else {
@@ -100,7 +100,7 @@ fn outcome(call: Call, answer: &Result<Answer, WireError>) -> Option<Outcome> {
         (404, Call::Read) => Some(Outcome::Found(None)),
         (200 | 201, _) => Some(Outcome::Done),
         (404, _) | (409, Call::Create(_) | Call::Swap { .. }) => Some(Outcome::Refused),
-        // A replace without a condition lost too many races.
+        // An unconditional update ran out of retries on conflicts, or the request was throttled.
         (409 | 429, _) => None,
         (503 | 504, _) => (!is_read).then_some(Outcome::Unknown),
         _ => panic!("{call:?}: {}: {}", answer.code, answer.text()),
@@ -134,7 +134,7 @@ async fn send(
     }
 }
 
-/// Asks this and that of any replica, until it is told to stop.
+/// Sends random calls to random replicas until `stop` is cancelled.
 async fn client(
     number: usize,
     endpoints: Vec<Endpoint>,
@@ -242,7 +242,7 @@ async fn what_clients_of_all_replicas_see_has_an_order() {
     .await;
     stop.cancel();
     while let Some(ended) = clients.join_next().await {
-        ended.expect("a client that saw nothing odd");
+        ended.expect("no client gets an unexpected response");
     }
 
     let done = written();
@@ -254,7 +254,7 @@ async fn what_clients_of_all_replicas_see_has_an_order() {
             history.sort_by_key(|operation| operation.begun);
             let lines: Vec<_> = history.iter().map(ToString::to_string).collect();
             panic!(
-                "no order explains what was seen of {object}, during {struck:?}:\n{}",
+                "the history of {object} is not linearizable, during {struck:?}:\n{}",
                 lines.join("\n")
             );
         }

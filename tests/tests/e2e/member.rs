@@ -1,4 +1,4 @@
-//! A simulated member behaves as a cluster, and breaks as it is told to.
+//! The simulated member behaves like a cluster, and supports fault injection.
 
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ async fn has_ready(target: &Target, count: usize) {
         if (ready, all) == (count, count) {
             Ok(())
         } else {
-            Err(format!("{ready} of {all} are"))
+            Err(format!("{ready} of {all} are ready"))
         }
     })
     .await;
@@ -181,22 +181,24 @@ async fn a_member_breaks_as_it_is_told_to() {
         .unwrap();
     assert!(
         ready(Duration::from_millis(500)).await.is_err(),
-        "it answers though it hangs"
+        "a hanging member responded"
     );
     switches
         .change(|state| state.network = Network::Refuse)
         .unwrap();
     assert!(
         ready(ARRIVES).await.unwrap().is_err(),
-        "it answers though it refuses"
+        "a member that refuses connections responded"
     );
     switches
         .change(|state| state.network = Network::Open)
         .unwrap();
-    eventually("it is back", ARRIVES, async || match ready(ARRIVES).await {
-        Ok(Ok(_)) => Ok(()),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err("no answer".to_owned()),
+    eventually("it recovers", ARRIVES, async || {
+        match ready(ARRIVES).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(error)) => Err(error.to_string()),
+            Err(_) => Err("no response".to_owned()),
+        }
     })
     .await;
 }
@@ -235,7 +237,7 @@ async fn a_population_is_spread_over_zones_and_settled_from_the_start() {
         ["eu-west-1a", "eu-west-1b", "eu-west-2a", "eu-west-2b"]
     );
     let revision = member.store.revision();
-    eventually("the Deployments say so", ARRIVES, async || {
+    eventually("all replicas are ready", ARRIVES, async || {
         let deployments = Api::<Deployment>::all(client.clone())
             .list(&ListParams::default())
             .await
@@ -256,7 +258,7 @@ async fn a_population_is_spread_over_zones_and_settled_from_the_start() {
         .await
         .unwrap();
     assert_eq!(pods.items.len(), 1200);
-    // Three statuses are all that was left to write.
+    // The only writes after startup are the statuses of three Deployments.
     assert!(
         member.store.revision().0 <= revision.0 + 3,
         "{revision} {}",

@@ -1,5 +1,5 @@
-//! Replicas go where a policy divides or spreads them, copies differ as override policies say, and a policy that cannot be
-//! honoured is refused.
+//! Placement: replicas are divided and spread as a policy specifies, overrides apply per cluster, dependencies follow their
+//! workload, and an invalid policy is rejected.
 
 use evenkeel_tests::harness::{Agent, ControlPlane, Limits, Target, Witness, eventually};
 use http::Method;
@@ -26,7 +26,7 @@ pub fn policy(name: &str, placement: &Value) -> Value {
     })
 }
 
-/// Replicas by cluster, as the binding says.
+/// Waits until a Deployment's binding has the expected replicas per cluster.
 pub async fn placed(
     control_plane: &ControlPlane,
     namespace: &str,
@@ -129,7 +129,7 @@ async fn replicas_are_divided_and_spread_and_copies_differ() {
         (place(&own), place(&overseas)),
         (None, Some("overseas".to_owned()))
     );
-    eventually("its status is the sum", ARRIVES, async || {
+    eventually("the status is aggregated", ARRIVES, async || {
         let object = control_plane
             .object(&format!("{deployments}/weighted"))
             .await?;
@@ -164,7 +164,7 @@ async fn replicas_are_divided_and_spread_and_copies_differ() {
     .await;
     arrives(&members[1], "spread", 1).await;
 
-    // Scaled up, what runs stays.
+    // Scaling up does not move existing replicas.
     let mut connection = control_plane.admin_endpoint().connect().await.unwrap();
     let more = json!({"spec": {"replicas": 6}});
     let answer = connection
@@ -182,7 +182,7 @@ async fn replicas_are_divided_and_spread_and_copies_differ() {
     .await;
     assert!(
         elsewhere.get_opt("weighted").await.unwrap().is_none(),
-        "beta was not named"
+        "the policy does not select beta"
     );
     witness.agrees().await;
 }

@@ -1,4 +1,4 @@
-//! Which policy has a workload, and from when on.
+//! Which policy claims a workload, and when a policy takes effect.
 
 use evenkeel_tests::harness::{Agent, ControlPlane, Limits, Target, Witness, eventually};
 use http::Method;
@@ -15,7 +15,7 @@ struct Shop {
     namespace: String,
     _agents: Vec<Agent>,
     _members: Vec<Target>,
-    /// Looks at its copies all the time.
+    /// Watches the workload in all members for the whole test.
     witness: Witness,
 }
 
@@ -37,7 +37,7 @@ impl Shop {
         let body =
             json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
         create(&control_plane, "/api/v1/namespaces", &body).await;
-        // One, and the two that it is given on a move.
+        // The limit allows for one replica in the old cluster and two in the new one during rescheduling.
         let witness = Witness::over(&control_plane, &members, &namespace, Limits::most(3));
         let body = deployment(&namespace, "web", 1);
         create(&control_plane, &deployments_path(&namespace), &body).await;
@@ -55,7 +55,7 @@ impl Shop {
         format!("/apis/policy.karmada.io/v1alpha1/namespaces/{namespace}/{plural}")
     }
 
-    /// Creates a policy that sends `web` to one cluster, with more in its spec.
+    /// Creates a policy that places `web` in one cluster. `more` holds further fields of its spec.
     async fn policy(&self, name: &str, cluster: &str, more: &Value) {
         let mut policy = json!({
             "apiVersion": "policy.karmada.io/v1alpha1", "kind": "PropagationPolicy", "metadata": {"name": name},
@@ -97,7 +97,7 @@ impl Shop {
         self.control_plane.object(&path).await
     }
 
-    /// Until the binding looks so.
+    /// Waits until the binding satisfies `predicate`.
     async fn until(&self, what: &str, holds: impl Fn(&Value) -> bool) {
         eventually(what, ARRIVES, async || {
             let binding = self.binding().await?;
@@ -111,7 +111,7 @@ impl Shop {
     }
 
     async fn follows(&self, policy: &str, cluster: &str) {
-        self.until(&format!("{policy} has it, in {cluster}"), |binding| {
+        self.until(&format!("{policy} places it in {cluster}"), |binding| {
             let notes = &binding["metadata"]["annotations"];
             notes["propagationpolicy.karmada.io/name"] == policy
                 && binding["spec"]["clusters"][0]["name"] == cluster
@@ -127,7 +127,7 @@ async fn a_policy_keeps_its_workload_until_one_that_preempts_or_its_own_end() {
     shop.policy("first", "alpha", &json!({})).await;
     shop.follows("first", "alpha").await;
     shop.policy("second", "beta", &json!({"priority": 5})).await;
-    // It is seen to, and changes nothing: what comes after it does.
+    // `second` has a higher priority but does not preempt, so nothing changes until `third` does.
     shop.policy(
         "third",
         "beta",
@@ -135,15 +135,15 @@ async fn a_policy_keeps_its_workload_until_one_that_preempts_or_its_own_end() {
     )
     .await;
     shop.follows("third", "beta").await;
-    // With its end the highest priority has it, whether or not it preempts.
+    // When the claiming policy is deleted, the one with the highest priority takes over, even without preemption.
     shop.end("third").await;
     shop.follows("second", "beta").await;
 
-    // With the end of the last one it stays where it is, and whoever comes next takes it over there.
+    // When the last policy is deleted, the workload stays in its cluster, and the next policy adopts the binding.
     let before = shop.binding().await.unwrap();
     shop.end("first").await;
     shop.end("second").await;
-    shop.until("nobody has it", |binding| {
+    shop.until("no policy claims it", |binding| {
         binding["metadata"]["annotations"]["propagationpolicy.karmada.io/name"].is_null()
             && binding["spec"]["clusters"] == before["spec"]["clusters"]
     })
@@ -168,7 +168,7 @@ async fn a_lazy_policy_waits_for_the_template_and_a_dependent_one_for_its_overri
         status.contains("AwaitingOverrides") && binding["spec"]["clusters"].is_null()
     })
     .await;
-    // It selects something else, and is there: that is all that is asked for.
+    // The override policy only has to exist. It need not select the workload.
     let registry = json!({
         "apiVersion": "policy.karmada.io/v1alpha1", "kind": "OverridePolicy", "metadata": {"name": "registry"},
         "spec": {

@@ -1,5 +1,5 @@
-//! A workload goes where a policy says, its status comes back, and what is changed or deleted behind our back is put
-//! right.
+//! Propagation: a workload reaches the clusters that its policy selects, its status is aggregated, and drift in a member is
+//! corrected.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::e2e::{ARRIVES, JOINS};
 
-/// An image that a real cluster most likely has or can get; the simulated one runs anything.
+/// Returns an image that a real cluster can most likely pull. A simulated member runs any image.
 fn image() -> String {
     std::env::var("EVENKEEL_TEST_IMAGE").unwrap_or_else(|_| "registry.k8s.io/pause:3.10".into())
 }
@@ -28,7 +28,7 @@ pub fn deployment(namespace: &str, name: &str, replicas: u32) -> Value {
     })
 }
 
-/// A policy for a Deployment. `clusters`: names, or none for all.
+/// Returns a policy that places a Deployment in the named clusters, or in all if `clusters` is empty.
 fn policy(namespace: &str, name: &str, clusters: &[&str]) -> Value {
     let mut policy = json!({
         "apiVersion": "policy.karmada.io/v1alpha1", "kind": "PropagationPolicy", "metadata": {"name": name, "namespace": namespace},
@@ -74,7 +74,7 @@ async fn create_both(
     create(control_plane, &policies, &policy(namespace, name, clusters)).await;
 }
 
-/// Waits until the member has the Deployment with so many replicas.
+/// Waits until the member has the Deployment with this number of replicas, and returns it.
 pub async fn arrives(target: &Target, name: &str, replicas: i32) -> Deployment {
     let api = Api::<Deployment>::namespaced(target.client.clone(), &target.namespace);
     eventually(
@@ -84,7 +84,7 @@ pub async fn arrives(target: &Target, name: &str, replicas: i32) -> Deployment {
             let found = api.get(name).await.map_err(|error| error.to_string())?;
             match found.spec.as_ref().and_then(|spec| spec.replicas) {
                 Some(now) if now == replicas => Ok(found),
-                now => Err(format!("it asks for {now:?} replicas")),
+                now => Err(format!("spec.replicas is {now:?}")),
             }
         },
     )
@@ -178,7 +178,10 @@ async fn a_deployment_arrives_in_the_member_that_its_policy_names_and_its_status
         .list(&kube::api::ListParams::default())
         .await
         .unwrap();
-    assert!(elsewhere.items.is_empty(), "beta was not named");
+    assert!(
+        elsewhere.items.is_empty(),
+        "the policy does not select beta"
+    );
     witness.agrees().await;
 }
 
@@ -195,7 +198,7 @@ async fn a_policy_without_clusters_means_all_and_changes_follow() {
     control_plane.turns("beta", "True", JOINS).await;
     two.namespace.clone_from(&one.namespace);
     let namespace = one.namespace.clone();
-    // Three in each.
+    // The limit allows for three replicas in each cluster.
     let witness = Witness::over(&control_plane, [&one, &two], &namespace, Limits::most(6));
     create_both(&control_plane, &namespace, "web", 1, &[]).await;
     arrives(&one, "web", 1).await;
@@ -224,18 +227,18 @@ async fn a_policy_without_clusters_means_all_and_changes_follow() {
 pub async fn gone(target: &Target, name: &str) {
     let api = Api::<Deployment>::namespaced(target.client.clone(), &target.namespace);
     eventually(
-        &format!("{name} is gone from {}", target.name),
+        &format!("{name} is deleted from {}", target.name),
         ARRIVES,
         async || match api.get_opt(name).await {
             Ok(None) => Ok(()),
-            Ok(Some(_)) => Err("still there".to_owned()),
+            Ok(Some(_)) => Err("it still exists".to_owned()),
             Err(error) => Err(error.to_string()),
         },
     )
     .await;
 }
 
-/// Until the member's controllers have noted this revision: that counts as a new generation, too.
+/// Waits until the member's Deployment controller has set this revision annotation, which also increments the generation.
 pub async fn rolled_out(api: &Api<Deployment>, name: &str, revision: &str) {
     const REVISION: &str = "deployment.kubernetes.io/revision";
     let what = format!("{name} is rolled out in revision {revision}");
@@ -257,7 +260,7 @@ async fn drift_in_the_member_is_put_back_and_deletion_reaches_it() {
     let _agent = Agent::join(&control_plane, &member);
     control_plane.turns("alpha", "True", JOINS).await;
     let namespace = member.namespace.clone();
-    // Somebody in the member asks for five, and takes the copy away.
+    // The test scales the Deployment to five in the member, and then deletes it there.
     let limits = Limits::most(5).ending();
     let witness = Witness::over(&control_plane, [&member], &namespace, limits);
     create_both(&control_plane, &namespace, "web", 2, &["alpha"]).await;
@@ -270,7 +273,7 @@ async fn drift_in_the_member_is_put_back_and_deletion_reaches_it() {
         .unwrap();
     arrives(&member, "web", 2).await;
 
-    // The member's controllers have to have said all about it: their annotations count as a generation, too.
+    // Wait for the member's controllers first, because their annotations also increment the generation.
     eventually("the member's controllers are done", ARRIVES, async || {
         let now = api.get("web").await.map_err(|error| error.to_string())?;
         let observed = now.status.and_then(|status| status.observed_generation);
@@ -285,7 +288,7 @@ async fn drift_in_the_member_is_put_back_and_deletion_reaches_it() {
     })
     .await;
 
-    // What others in the member add is theirs: it stays, and nobody fights over it.
+    // An annotation that another client adds in the member stays, and causes no further writes.
     let note = json!({"metadata": {"annotations": {"example.io/note": "mine"}}});
     let noted = api
         .patch("web", &PatchParams::default(), &Patch::Merge(&note))
@@ -315,7 +318,7 @@ async fn drift_in_the_member_is_put_back_and_deletion_reaches_it() {
     api.delete("web", &DeleteParams::background())
         .await
         .unwrap();
-    eventually("it is made again", ARRIVES, async || {
+    eventually("it is recreated", ARRIVES, async || {
         match api.get_opt("web").await {
             Ok(Some(again)) if again.metadata.uid != before => Ok(()),
             Ok(other) => Err(format!("{:?}", other.map(|found| found.metadata.uid))),
@@ -380,7 +383,7 @@ async fn a_workload_that_cannot_run_is_reported_unhealthy() {
     let binding = format!(
         "/apis/work.karmada.io/v1alpha2/namespaces/{namespace}/resourcebindings/web-deployment"
     );
-    eventually("the binding says Unhealthy", ARRIVES, async || {
+    eventually("the binding is Unhealthy", ARRIVES, async || {
         let binding = control_plane.object(&binding).await?;
         let status = &binding["status"]["aggregatedStatus"][0];
         if status["applied"] == true && status["health"] == "Unhealthy" {

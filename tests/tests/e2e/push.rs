@@ -1,4 +1,4 @@
-//! Clusters without an agent: the control plane asks them itself.
+//! Push mode: clusters without an agent, which the control plane connects to directly.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use evenkeel_tests::{
@@ -51,7 +51,7 @@ async fn create(control_plane: &ControlPlane, path: &str, object: &Value) {
 
 async fn says(control_plane: &ControlPlane, text: &str) {
     eventually(
-        &format!("the Ready condition says {text:?}"),
+        &format!("the Ready message contains {text:?}"),
         ARRIVES,
         async || {
             let object = control_plane.object(&format!("{CLUSTERS}/{NAME}")).await?;
@@ -76,7 +76,7 @@ async fn a_cluster_in_push_mode_is_judged_by_the_control_planes_own_probe() {
     let switches = target.switches();
     let served = target.client.apiserver_version().await.unwrap();
 
-    // Without its Secret it cannot be asked, and the condition says what is missing.
+    // The cluster cannot be probed without its Secret, and the condition names the missing Secret.
     create(&control_plane, CLUSTERS, &cluster(&target)).await;
     let reason = control_plane.turns(NAME, "False", JOINS).await;
     assert_eq!(reason, "ClusterNotReachable");
@@ -96,7 +96,7 @@ async fn a_cluster_in_push_mode_is_judged_by_the_control_planes_own_probe() {
     let reason = control_plane.turns(NAME, "True", JOINS).await;
     assert_eq!(reason, "ClusterReady");
     tainted(&control_plane, NAME, &[]).await;
-    eventually("its version is known", ARRIVES, async || {
+    eventually("its version is reported", ARRIVES, async || {
         let object = control_plane.object(&format!("{CLUSTERS}/{NAME}")).await?;
         match object["status"]["kubernetesVersion"].as_str() {
             Some(version) if version == served.git_version => Ok(()),
@@ -126,8 +126,8 @@ async fn a_cluster_in_push_mode_is_judged_by_the_control_planes_own_probe() {
     assert!(!log.contains(target.door().token), "{log}");
 }
 
-/// What agents do for other clusters is done for it from outside: it can be chosen, gets its copies, keeps them and says how they
-/// are; and when it leaves the fleet, they go first.
+/// The control plane does the agent's job for a push-mode cluster: it reports the topology, applies Works, corrects drift and
+/// collects status. When the Cluster is deleted, its workloads are deleted first.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_in_push_mode_gets_work_like_any_other() {
     let control_plane = ControlPlane::start().await;
@@ -136,7 +136,7 @@ async fn a_cluster_in_push_mode_gets_work_like_any_other() {
     create(&control_plane, CLUSTERS, &cluster(&target)).await;
     control_plane.reported(NAME, JOINS).await;
     let topology = format!("/apis/topology.evenkeel.io/v1alpha1/clustertopologies/{NAME}");
-    eventually("its nodes are known", ARRIVES, async || {
+    eventually("its topology is reported", ARRIVES, async || {
         let topology = control_plane.object(&topology).await?;
         match topology["spec"]["cells"].as_array() {
             Some(cells) if !cells.is_empty() => Ok(()),
@@ -148,7 +148,7 @@ async fn a_cluster_in_push_mode_gets_work_like_any_other() {
     let namespace = &target.namespace;
     let body = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
     create(&control_plane, "/api/v1/namespaces", &body).await;
-    // Somebody in the member takes the copy away, and then it leaves the fleet.
+    // The test deletes the Deployment in the member, and later deletes the Cluster.
     let limits = Limits::most(2).ending();
     let witness = Witness::over(&control_plane, [&target], namespace, limits);
     let deployments = deployments_path(namespace);
@@ -158,7 +158,7 @@ async fn a_cluster_in_push_mode_gets_work_like_any_other() {
     create(&control_plane, &policies(namespace), &everywhere).await;
     arrives(&target, "web", 2).await;
     let path = format!("{deployments}/web");
-    eventually("its status comes back", ARRIVES, async || {
+    eventually("the status is aggregated", ARRIVES, async || {
         let object = control_plane.object(&path).await?;
         match object["status"]["readyReplicas"].as_i64() {
             Some(2) => Ok(()),
@@ -169,10 +169,10 @@ async fn a_cluster_in_push_mode_gets_work_like_any_other() {
     let api = Api::<Deployment>::namespaced(target.client.clone(), namespace);
     let before = api.get("web").await.unwrap().metadata.uid;
     api.delete("web", &DeleteParams::default()).await.unwrap();
-    eventually("it is put back", ARRIVES, async || {
+    eventually("it is recreated", ARRIVES, async || {
         let found = api.get("web").await.map_err(|error| error.to_string())?;
         if found.metadata.uid == before {
-            Err("it is on its way out".to_owned())
+            Err("the UID is unchanged".to_owned())
         } else {
             Ok(())
         }
@@ -183,7 +183,7 @@ async fn a_cluster_in_push_mode_gets_work_like_any_other() {
     let endpoint = control_plane.admin_endpoint();
     let answer = endpoint.once(Method::DELETE, &path, None).await.unwrap();
     assert!(answer.code.is_success(), "{}", answer.text());
-    eventually("the cluster is gone", ARRIVES, async || {
+    eventually("the Cluster is deleted", ARRIVES, async || {
         let found = endpoint.once(Method::GET, &path, None).await;
         match found.map(|answer| answer.code) {
             Ok(StatusCode::NOT_FOUND) => Ok(()),

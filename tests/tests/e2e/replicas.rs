@@ -1,4 +1,4 @@
-//! Several control planes on one etcd: all serve, one leads, and nobody notices when that one is gone.
+//! High availability: several replicas share one etcd. All serve requests, one is the leader, and losing it disrupts no cluster.
 
 use std::time::Duration;
 
@@ -15,16 +15,16 @@ use tokio::time::Instant;
 
 use crate::e2e::{ARRIVES, JOINS};
 
-/// Until another one leads, on a busy machine; without other load it is 3 to 4 s.
+/// The timeout for a leader election on a busy machine. On an idle one it takes 3 to 4 s.
 const FOLLOWS: Duration = Duration::from_secs(15);
 
 async fn leads(replica: &ControlPlane) -> bool {
     replica.metric("evenkeel_leader").await > 0.5
 }
 
-/// What `/readyz` says that it is to the others.
+/// Waits until `/readyz?verbose` reports this role for the replica.
 async fn is_said_to_be(replica: &ControlPlane, role: &str) {
-    eventually("its role is told", FOLLOWS, async || {
+    eventually("/readyz reports the role", FOLLOWS, async || {
         let endpoint = replica.admin_endpoint();
         let told = endpoint.once(Method::GET, "/readyz?verbose", None).await;
         let told = told.map_err(|error| error.to_string())?.text();
@@ -38,17 +38,17 @@ async fn is_said_to_be(replica: &ControlPlane, role: &str) {
 }
 
 async fn begins_to_lead(replica: &ControlPlane) {
-    eventually("it leads", FOLLOWS, async || {
+    eventually("the replica is the leader", FOLLOWS, async || {
         if leads(replica).await {
             Ok(())
         } else {
-            Err("another one does")
+            Err("it is not the leader")
         }
     })
     .await;
 }
 
-/// Waits for something, and panics as soon as `look` answers `Err` meanwhile.
+/// Awaits `awaited`, and panics if `check` returns `Err` in the meantime.
 async fn while_waiting<T>(
     what: &str,
     look: impl AsyncFn() -> Result<(), String>,
@@ -75,7 +75,7 @@ async fn alive(replica: &ControlPlane, cluster: &str) -> Result<(), String> {
     }
 }
 
-/// The flags that join a member through one replica first, and the other one when that cannot be reached.
+/// Returns the flags that join a member through `first`, with `second` as the fallback server.
 fn servers(first: &ControlPlane, second: &ControlPlane, cluster: &str) -> Vec<String> {
     let mut flags = first.join_flags(cluster);
     let [first, second] = [first, second].map(|replica| format!("https://{}", replica.address));
@@ -95,12 +95,12 @@ async fn agents_of_every_replica_stay_alive_and_one_that_leads_is_followed() {
     let mut first = ControlPlane::start_with(Timings::SHORT, &[&flag]).await;
     begins_to_lead(&first).await;
     let second = ControlPlane::start_with(Timings::SHORT, &[&flag]).await;
-    assert!(!leads(&second).await, "two lead");
+    assert!(!leads(&second).await, "there are two leaders");
     assert_eq!(first.authority(), second.authority());
     is_said_to_be(&first, "leader").await;
     is_said_to_be(&second, "standby").await;
 
-    // Each agent talks to another replica.
+    // The agents are spread over both replicas.
     let members = [
         Target::start("near").await,
         Target::simulated("far", "eu-west-1").await,
@@ -117,23 +117,23 @@ async fn agents_of_every_replica_stay_alive_and_one_that_leads_is_followed() {
         first.turns(&member.name, "True", JOINS).await;
     }
 
-    // The leader learns from the other replica who is silent there, and who is not.
+    // The standby relays heartbeats, so the leader can tell which of the standby's agents has stopped.
     silent.kill();
     Box::pin(while_waiting(
-        "who is heard by another replica is alive",
+        "the standby's cluster stays Ready",
         async || alive(&first, "far").await,
         first.turns("silent", "Unknown", ARRIVES),
     ))
     .await;
 
-    // The leader dies: the other one goes on, with its agents and those of the dead.
+    // When the leader dies, the standby takes over and serves the agents of both.
     let died = Instant::now();
     first.kill();
     begins_to_lead(&second).await;
-    eprintln!("another one leads after {:?}", died.elapsed());
+    eprintln!("the standby became the leader after {:?}", died.elapsed());
     silent.start_again();
     Box::pin(while_waiting(
-        "nobody is blamed for a replica that is gone",
+        "clusters stay Ready after the leader dies",
         async || {
             alive(&second, "near").await?;
             alive(&second, "far").await
@@ -142,11 +142,11 @@ async fn agents_of_every_replica_stay_alive_and_one_that_leads_is_followed() {
     ))
     .await;
 
-    // It followed when it heard this agent before, and told so.
+    // The new leader also detects missed heartbeats of an agent that it first served as a standby.
     silent.kill();
     second.turns("silent", "Unknown", ARRIVES).await;
 
-    // What it knew is there, and it comes back as one that follows.
+    // The old leader restarts as a standby, and serves the current state.
     first.start_again().await;
     assert!(!leads(&first).await);
     assert_eq!(
@@ -170,7 +170,7 @@ async fn a_store_moves_into_etcd_and_back_with_its_agents() {
     assert!(told.contains("sha256"), "{told}");
     control_plane.start_again_with(&flag).await;
     begins_to_lead(&control_plane).await;
-    // Known from before, and heard with the certificate that it has.
+    // The cluster was migrated, and its agent connects with its existing certificate.
     control_plane.reported("moved", JOINS).await;
     let kubectl = control_plane.kubectl();
     let shown = kubectl.ok(&["get", "cluster", "moved"]).await;
@@ -178,14 +178,14 @@ async fn a_store_moves_into_etcd_and_back_with_its_agents() {
 
     let stopped = control_plane.process().terminate(ARRIVES).await;
     assert!(stopped.success(), "{stopped}");
-    // The store that was left as it was.
+    // Remove the embedded store, which the first migration left in place.
     std::fs::remove_file(control_plane.data_dir().join("store.redb")).unwrap();
     let told = control_plane.command(&["migrate", "from-etcd", &flag]);
     assert!(told.contains("sha256"), "{told}");
     drop(etcd);
     control_plane.start_again_without(&flag).await;
     throughout(
-        "its agent goes on",
+        "the cluster stays Ready",
         control_plane.timings.monitor_grace * 2,
         async || alive(&control_plane, "moved").await,
     )
@@ -207,7 +207,7 @@ async fn a_leader_that_is_stopped_hands_over_at_once() {
     assert!(log.contains("standing by"), "{log}");
 }
 
-/// Regression: the times last heard were written by one that led no more, over those of the one that did.
+/// A deposed leader must not overwrite the new leader's state, such as the last heartbeat times.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_stood_still_changes_nothing_when_it_goes_on() {
     let flags = fencing::talkative();
@@ -227,14 +227,14 @@ async fn a_leader_that_stood_still_changes_nothing_when_it_goes_on() {
     let record = Record::start(&etcd);
     first.process().signal("STOP");
     begins_to_lead(&second).await;
-    // Something to do for whoever thinks that it leads.
+    // Give work to any replica that believes it is the leader.
     kubectl.ok(&["delete", "namespace", "old"]).await;
     first.process().signal("CONT");
-    eventually("the first one knows", FOLLOWS, async || {
+    eventually("the old leader steps down", FOLLOWS, async || {
         let log = first.folder.path().join("control-plane.log");
         let log = std::fs::read_to_string(log).unwrap_or_default();
         let knows = log.contains("the leadership is lost") && !leads(&first).await;
-        knows.then_some(()).ok_or("it leads")
+        knows.then_some(()).ok_or("it is still the leader")
     })
     .await;
     let findings = record.end(&etcd).await;
@@ -244,8 +244,8 @@ async fn a_leader_that_stood_still_changes_nothing_when_it_goes_on() {
     assert_eq!(findings.free, [""; 0]);
 }
 
-/// Regression: nothing could be read that was to be new, no control plane started, and who talked to one that did was called
-/// Unknown.
+/// While etcd is over its quota, consistent reads must work, a replica must be able to start, and the clusters of its agents
+/// must not turn Unknown.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_etcd_is_no_reason_to_blame_or_to_restart_anybody() {
     let mut etcd = Etcd::start_with(&["--quota-backend-bytes=16777216"]);
@@ -260,15 +260,15 @@ async fn a_full_etcd_is_no_reason_to_blame_or_to_restart_anybody() {
 
     etcd.fill();
     second.start_again().await;
-    // It begins with the one that it knows first.
+    // A restarted agent connects to its primary server, the restarted replica.
     agent.start_again();
     let maps = "/api/v1/namespaces/default/configmaps";
     let map = json!({"metadata": {"name": "late"}});
     for replica in [&first, &second] {
         let mut connection = replica.admin_endpoint().connect().await.expect("connected");
-        let listed = connection.get(maps).await.expect("an answer");
+        let listed = connection.get(maps).await.expect("a response");
         assert_eq!(listed.code, StatusCode::OK, "{}", listed.text());
-        let refused = connection.post(maps, &map).await.expect("an answer");
+        let refused = connection.post(maps, &map).await.expect("a response");
         assert_eq!(refused.code, StatusCode::SERVICE_UNAVAILABLE);
         assert_eq!(refused.headers[header::RETRY_AFTER], "1");
         let why = refused.text();
@@ -276,15 +276,15 @@ async fn a_full_etcd_is_no_reason_to_blame_or_to_restart_anybody() {
     }
     let span = Timings::SHORT.monitor_grace * 2;
     let heard = async || alive(&first, "fed").await;
-    throughout("the cluster is heard", span, heard).await;
+    throughout("the cluster stays Ready", span, heard).await;
     etcd.make_room();
-    throughout("nobody is blamed afterwards", span, heard).await;
+    throughout("the cluster stays Ready afterwards", span, heard).await;
     let mut connection = second.admin_endpoint().connect().await.expect("connected");
-    let made = connection.post(maps, &map).await.expect("an answer");
+    let made = connection.post(maps, &map).await.expect("a response");
     assert_eq!(made.code, StatusCode::CREATED, "{}", made.text());
 }
 
-/// Regression: it kept them, and they were called Unknown, though another replica would have heard them.
+/// If the replica kept its agents, their clusters would turn Unknown although another replica could receive their heartbeats.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_that_alone_lost_etcd_sends_its_agents_elsewhere() {
     let etcd = Etcd::start();
@@ -305,12 +305,12 @@ async fn a_replica_that_alone_lost_etcd_sends_its_agents_elsewhere() {
 
     link.set(Network::Hang);
     let span = timings.monitor_grace * 2;
-    throughout("the cluster is heard", span, async || {
+    throughout("the cluster stays Ready", span, async || {
         alive(&leader, "moves").await
     })
     .await;
     let answer = lost.anonymous().once(Method::GET, "/readyz", None).await;
-    let answer = answer.expect("an answer");
+    let answer = answer.expect("a response");
     assert!(
         answer.text().contains("[-]etcd failed"),
         "{}",
@@ -323,18 +323,18 @@ async fn a_replica_that_alone_lost_etcd_sends_its_agents_elsewhere() {
         .connect()
         .await
         .expect("a connection");
-    let refused = connection.patch(lease, &renewal).await.expect("an answer");
+    let refused = connection.patch(lease, &renewal).await.expect("a response");
     assert_eq!(refused.code, StatusCode::SERVICE_UNAVAILABLE);
     assert_eq!(refused.headers[header::RETRY_AFTER], "1");
 
     link.set(Network::Open);
     lost.ready().await;
-    let heard = connection.patch(lease, &renewal).await.expect("an answer");
+    let heard = connection.patch(lease, &renewal).await.expect("a response");
     assert_eq!(heard.code, StatusCode::OK, "{}", heard.text());
 }
 
-/// Regression: a replica answered from what it had been told so far. What was created through one was not there for a moment
-/// when it was asked for through another, and a change of it was refused.
+/// A replica must not respond from a stale cache. An object that is created through one replica can be read and updated
+/// through another immediately.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_one_replica_acknowledged_every_replica_shows() {
     let etcd = Etcd::start();
@@ -352,15 +352,15 @@ async fn what_one_replica_acknowledged_every_replica_shows() {
         assert_eq!(created.code, StatusCode::CREATED, "{}", created.text());
         let mut object = created.json().expect("an object");
         if round % 2 == 0 {
-            let shown = two.get(&path).await.expect("an answer");
+            let shown = two.get(&path).await.expect("a response");
             assert_eq!(shown.code, StatusCode::OK, "round {round}");
         }
         object["data"]["by"] = "two".into();
-        let updated = two.put(&path, &object).await.expect("an answer");
+        let updated = two.put(&path, &object).await.expect("a response");
         assert_eq!(updated.code, StatusCode::OK, "{}", updated.text());
-        // The same as before, if one is asked that does not know better.
+        // A replica with a stale cache would take this patch for a no-op.
         let back = json!({"data": {"by": "one"}});
-        let patched = one.patch(&path, &back).await.expect("an answer");
+        let patched = one.patch(&path, &back).await.expect("a response");
         assert_eq!(patched.code, StatusCode::OK, "{}", patched.text());
         let listed = two.get(all).await.expect("a list").json().expect("JSON");
         let items = listed["items"].as_array().expect("items");

@@ -1,4 +1,4 @@
-//! A control plane that lost some or all of its memory: what runs in the members goes on, and is taken up again.
+//! A control plane that loses some or all of its data: workloads keep running in the members, and are adopted again.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -21,7 +21,7 @@ async fn uid(fleet: &Fleet, name: &str) -> Result<Option<String>, String> {
     Ok(copy.and_then(|copy| copy.metadata.uid))
 }
 
-/// A second workload, `late`, and its policy.
+/// Creates a second workload, `late`, and its policy.
 async fn create_late(fleet: &Fleet) {
     let namespace = &fleet.namespace;
     let control_plane = &fleet.control_plane;
@@ -36,10 +36,10 @@ async fn create_late(fleet: &Fleet) {
     create(control_plane, &policies, &policy).await;
 }
 
-/// Its template shows the status of the copy.
+/// Waits until the resource template reports all its replicas as ready.
 async fn shows_status(fleet: &Fleet, name: &str) {
     let path = format!("{}/{name}", deployments_path(&fleet.namespace));
-    eventually(&format!("{name} shows its copy"), ARRIVES, async || {
+    eventually(&format!("{name} has its status"), ARRIVES, async || {
         let object = fleet.control_plane.object(&path).await?;
         let replicas = &object["spec"]["replicas"];
         if object["status"]["readyReplicas"] == *replicas {
@@ -51,7 +51,7 @@ async fn shows_status(fleet: &Fleet, name: &str) {
     .await;
 }
 
-/// Keeps the certificates, and forgets the rest.
+/// Moves the data directory to `old`, and leaves an empty one in its place.
 fn forget(data: &Path, old: &Path) {
     fs::rename(data, old).unwrap();
     fs::create_dir(data).unwrap();
@@ -71,7 +71,7 @@ async fn a_backup_from_before_takes_nothing_away_and_what_it_says_is_so_again() 
     let backup = folder.join("backup");
     let backup = backup.to_str().unwrap();
     fleet.control_plane.command(&["backup", "--to", backup]);
-    // What came later is not in it.
+    // The backup lacks the following changes.
     fleet.change(&json!({"spec": {"replicas": 3}})).await;
     arrives(&fleet.members[0], "web", 3).await;
     create_late(&fleet).await;
@@ -86,15 +86,17 @@ async fn a_backup_from_before_takes_nothing_away_and_what_it_says_is_so_again() 
     fleet.control_plane.start_again().await;
     fleet.control_plane.turns("alpha", "True", JOINS).await;
     arrives(&fleet.members[0], "web", 2).await;
-    throughout("nothing goes", Duration::from_secs(3), async || {
-        match (uid(&fleet, "web").await, uid(&fleet, "late").await) {
+    throughout(
+        "nothing is deleted",
+        Duration::from_secs(3),
+        async || match (uid(&fleet, "web").await, uid(&fleet, "late").await) {
             now if now == (web.clone(), late.clone()) => Ok(()),
             now => Err(format!("{now:?}")),
-        }
-    })
+        },
+    )
     .await;
 
-    // Made again, it finds its copy; and what is changed from now on arrives.
+    // The recreated template adopts its Deployment in the member, and later changes are propagated.
     create_late(&fleet).await;
     shows_status(&fleet, "late").await;
     assert_eq!(uid(&fleet, "late").await, late);
@@ -116,7 +118,7 @@ async fn a_control_plane_without_memory_empties_no_member() {
     keep(&data, &old);
     fleet.control_plane.start_again().await;
     throughout(
-        "nothing goes",
+        "nothing is deleted",
         Duration::from_secs(3),
         async || match uid(&fleet, "web").await {
             now if now == web => Ok(()),
@@ -124,7 +126,7 @@ async fn a_control_plane_without_memory_empties_no_member() {
         },
     )
     .await;
-    // A cluster that is not known any more joins again by itself.
+    // A cluster that the control plane has no record of rejoins automatically.
     fleet.control_plane.turns("alpha", "True", JOINS).await;
     let namespace = fleet.namespace.clone();
     let body = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});

@@ -1,4 +1,4 @@
-//! What a network can send that no client should: an error or a closed connection, and never harm.
+//! Malformed requests, slow clients and bad credentials get an error or a closed connection, and do not harm the server.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,9 +15,9 @@ use tokio::{
 };
 use tokio_rustls::TlsConnector;
 
-/// Longer than any deadline of the server for a client that dawdles.
+/// A timeout that exceeds all of the server's timeouts for slow clients.
 const PATIENCE: Duration = Duration::from_secs(45);
-/// What the process may grow by under abuse, in bytes.
+/// The most that the server's resident memory may grow during a test, in bytes.
 const GROWTH: u64 = 64 << 20;
 
 async fn raw(control_plane: &ControlPlane) -> impl AsyncRead + AsyncWrite + Unpin + use<> {
@@ -35,12 +35,12 @@ async fn raw(control_plane: &ControlPlane) -> impl AsyncRead + AsyncWrite + Unpi
         .unwrap()
 }
 
-/// Sends bytes and reads what comes until the other side closes, or the first answer is complete enough to judge.
+/// Sends raw bytes, and reads until the server closes the connection or the first response's headers are complete.
 async fn exchange(control_plane: &ControlPlane, bytes: &[u8]) -> String {
     let mut stream = raw(control_plane).await;
     let mut answer = Vec::new();
     let exchange = async {
-        // The server may answer and close before it has read all.
+        // The server may respond and close the connection before it has read the whole request.
         let _ = stream.write_all(bytes).await;
         let _ = stream.flush().await;
         let mut piece = [0; 4096];
@@ -53,7 +53,7 @@ async fn exchange(control_plane: &ControlPlane, bytes: &[u8]) -> String {
     };
     tokio::time::timeout(PATIENCE, exchange)
         .await
-        .expect("an answer or the end of the connection");
+        .expect("a response or a closed connection");
     String::from_utf8_lossy(&answer).into_owned()
 }
 
@@ -94,20 +94,20 @@ async fn malformed_requests_get_an_error_or_a_closed_connection() {
         ("a negative length", post("Content-Length: -1\r\n", b"{}"), &["", "400"]),
         ("a bad chunk", post("Transfer-Encoding: chunked\r\n", b"zz\r\n{}\r\n0\r\n\r\n"), &["", "400"]),
         ("a body of 32 MB", sized(&large), &["", "413", "400"]),
-        ("no JSON", sized(b"{\"a\":"), &["400"]),
-        ("JSON that is no object", sized(b"[1,2]"), &["400"]),
-        ("text that is no UTF-8", sized(b"{\"a\":\"\xff\xfe\"}"), &["400"]),
-        ("arrays in arrays", deep("[", "]"), &["400", "413"]),
-        ("objects in objects", deep(r#"{"a":"#, "}"), &["400", "413"]),
+        ("invalid JSON", sized(b"{\"a\":"), &["400"]),
+        ("a JSON array", sized(b"[1,2]"), &["400"]),
+        ("invalid UTF-8", sized(b"{\"a\":\"\xff\xfe\"}"), &["400"]),
+        ("deeply nested arrays", deep("[", "]"), &["400", "413"]),
+        ("deeply nested objects", deep(r#"{"a":"#, "}"), &["400", "413"]),
         ("a number out of range", sized(br#"{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"n","generation":1e999}}"#), &["400"]),
         ("a name of a megabyte", sized(format!(r#"{{"metadata":{{"name":"{}"}}}}"#, "a".repeat(1 << 20)).as_bytes()), &["400", "413", "422"]),
-        ("an unknown content", b"POST /api/v1/namespaces HTTP/1.1\r\nHost: x\r\nContent-Type: image/png\r\nContent-Length: 2\r\n\r\n{}".to_vec(), &["415"]),
-        ("bad percents", b"GET /api/v1/namespaces/%zz%00/configmaps HTTP/1.1\r\nHost: x\r\n\r\n".to_vec(), &["", "400", "404", "200"]),
+        ("an unknown content type", b"POST /api/v1/namespaces HTTP/1.1\r\nHost: x\r\nContent-Type: image/png\r\nContent-Length: 2\r\n\r\n{}".to_vec(), &["415"]),
+        ("bad percent-encoding", b"GET /api/v1/namespaces/%zz%00/configmaps HTTP/1.1\r\nHost: x\r\n\r\n".to_vec(), &["", "400", "404", "200"]),
         ("a bad selector", b"GET /api/v1/pods?labelSelector=a%3D%3D%3D%28 HTTP/1.1\r\nHost: x\r\n\r\n".to_vec(), &["400"]),
         ("a bad continue", b"GET /api/v1/pods?continue=AAAA HTTP/1.1\r\nHost: x\r\n\r\n".to_vec(), &["400"]),
         ("a bad limit", b"GET /api/v1/pods?limit=x HTTP/1.1\r\nHost: x\r\n\r\n".to_vec(), &["400"]),
         ("a bad version", b"GET /api/v1/pods?watch=true&resourceVersion=x HTTP/1.1\r\nHost: x\r\n\r\n".to_vec(), &["400", "500"]),
-        ("a climbing path", b"GET /api/v1/../../etc/passwd HTTP/1.1\r\nHost: x\r\n\r\n".to_vec(), &["", "400", "404", "301"]),
+        ("a path traversal", b"GET /api/v1/../../etc/passwd HTTP/1.1\r\nHost: x\r\n\r\n".to_vec(), &["", "400", "404", "301"]),
     ];
     let before = control_plane.process().resident();
     for round in 0..3 {
@@ -126,11 +126,11 @@ async fn malformed_requests_get_an_error_or_a_closed_connection() {
     healthy(&mut control_plane, before).await;
 }
 
-/// The process lives, serves, has not panicked and has not grown.
+/// Asserts that the process runs, is ready, has not panicked, and has grown by less than `MAX_GROWTH`.
 async fn healthy(control_plane: &mut ControlPlane, before: u64) {
     assert!(
         control_plane.process().ended().is_none(),
-        "the control plane ended"
+        "the control plane exited"
     );
     let answer = control_plane
         .anonymous()
@@ -151,12 +151,12 @@ async fn healthy(control_plane: &mut ControlPlane, before: u64) {
 async fn clients_that_dawdle_are_let_go_and_hold_nobody_up() {
     let mut control_plane = ControlPlane::start().await;
     let before = control_plane.process().resident();
-    // Connected, and silent before TLS.
+    // These clients connect and never start the TLS handshake.
     let mut silent = Vec::new();
     for _ in 0..300 {
         silent.push(TcpStream::connect(control_plane.address).await.unwrap());
     }
-    // Half a request, and half a body.
+    // These clients send incomplete headers or an incomplete body.
     let mut half = Vec::new();
     for bytes in [
         b"GET /readyz HTTP/1.1\r\nHost:".to_vec(),
@@ -174,7 +174,7 @@ async fn clients_that_dawdle_are_let_go_and_hold_nobody_up() {
         .once(Method::GET, "/readyz", None)
         .await
         .unwrap();
-    assert_eq!(answer.code, StatusCode::OK, "served while others dawdle");
+    assert_eq!(answer.code, StatusCode::OK, "slow clients block others");
     let closed = async {
         let mut rest = Vec::new();
         for stream in &mut silent {
@@ -186,7 +186,7 @@ async fn clients_that_dawdle_are_let_go_and_hold_nobody_up() {
     };
     tokio::time::timeout(PATIENCE * 2, closed)
         .await
-        .expect("every one of them is let go");
+        .expect("the server disconnects every slow client");
     healthy(&mut control_plane, before).await;
 }
 
@@ -219,7 +219,7 @@ async fn bad_certificates_and_tokens_are_refused() {
     let own = control_plane.signing_authority();
     for (name, identity) in [
         (
-            "of another authority",
+            "from another CA",
             foreign.client("admin", &groups, Validity::DAY).unwrap(),
         ),
         (
@@ -241,7 +241,7 @@ async fn bad_certificates_and_tokens_are_refused() {
             ),
         }
     }
-    // A serving certificate is not a client's.
+    // A serving certificate must not authenticate a client.
     let server = own.server(&[]).unwrap();
     match control_plane
         .endpoint(Some(&server), &["http/1.1"])
@@ -258,7 +258,7 @@ async fn bad_certificates_and_tokens_are_refused() {
             answer.text()
         ),
     }
-    // A token that has expired, made as `token create` does.
+    // Create an expired bootstrap token in the format of `token create`.
     let secret = json!({
         "apiVersion": "v1", "kind": "Secret", "type": "bootstrap.kubernetes.io/token",
         "metadata": {"name": "bootstrap-token-abcdef", "namespace": "kube-system"},
@@ -287,7 +287,7 @@ async fn bad_certificates_and_tokens_are_refused() {
         let mut endpoint = control_plane.anonymous();
         endpoint.bearer = Some(token.into());
         let answer = endpoint.once(Method::GET, path, None).await.unwrap();
-        // An empty token is none: the request is anonymous.
+        // An empty token counts as no token, so the request is anonymous.
         let refused = if token.is_empty() {
             [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN]
         } else {
@@ -302,7 +302,7 @@ async fn bad_certificates_and_tokens_are_refused() {
         assert_eq!(answer.json().unwrap()["kind"], "Status", "a token {name}");
         assert!(
             token.is_empty() || !answer.text().contains(token),
-            "the answer shows the token"
+            "the response contains the token"
         );
     }
     let log = control_plane.process().log();

@@ -1,5 +1,5 @@
-//! An upgrade: three replicas are restarted one after the other, while clients and agents go on. With
-//! `EVENKEEL_PREVIOUS_BIN_DIR` they begin as another release, which serves beside this one until the first round is over.
+//! Rolling upgrade: three replicas restart one at a time while clients and agents keep working. With
+//! `EVENKEEL_PREVIOUS_BIN_DIR` they start as another release, which serves alongside this one during the first round.
 
 use std::{
     sync::{
@@ -31,7 +31,7 @@ struct Counts {
     retries: AtomicUsize,
 }
 
-/// Talks to one replica until that fails, and then to the next.
+/// A client that uses one replica until a request fails, and then switches to the next.
 struct Client {
     endpoints: Vec<Endpoint>,
     at: usize,
@@ -62,7 +62,7 @@ impl Client {
         }
     }
 
-    /// One request, and another one elsewhere if it fails. That one has to do.
+    /// Sends a request, and retries it once on the next replica. Panics if the retry fails too.
     async fn send(&mut self, method: Method, path: &str, body: Value) -> Value {
         self.counts.requests.fetch_add(1, Ordering::Relaxed);
         let first = match self.once(&method, path, &body).await {
@@ -146,22 +146,22 @@ async fn no_request_fails_beyond_a_retry_while_replicas_restart_one_after_the_ot
             let status = replica.process().terminate(ARRIVES).await;
             assert!(status.success(), "{status}");
             replica.start_again().await;
-            // A client that came from the one before has been served since.
+            // Wait until the clients have failed over and made progress before the next restart.
             let before = counts.requests.load(Ordering::Relaxed);
             while counts.requests.load(Ordering::Relaxed) < before + 20 * CLIENTS {
-                assert!(clients.try_join_next().is_none(), "a client has ended");
+                assert!(clients.try_join_next().is_none(), "a client failed");
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         }
     }
     stop.cancel();
     while let Some(ended) = clients.join_next().await {
-        ended.expect("a client whose every request was served");
+        ended.expect("no request fails twice");
     }
     let count = |counter: &AtomicUsize| counter.load(Ordering::Relaxed);
     let (requests, retries) = (count(&counts.requests), count(&counts.retries));
-    eprintln!("{requests} requests, {retries} of them made twice");
-    assert!(retries >= REPLICAS, "nobody noticed: nothing was tested");
+    eprintln!("{requests} requests, {retries} of them retried");
+    assert!(retries >= REPLICAS, "too few retries to test failover");
 
     let events = replicas[0].object("/api/v1/events").await.expect("events");
     let blamed = events["items"]
@@ -169,5 +169,5 @@ async fn no_request_fails_beyond_a_retry_while_replicas_restart_one_after_the_ot
         .into_iter()
         .flatten()
         .filter(|event| event["reason"] == "ClusterStatusUnknown");
-    assert_eq!(blamed.count(), 0, "agents are heard all the while");
+    assert_eq!(blamed.count(), 0, "a cluster turned Unknown");
 }

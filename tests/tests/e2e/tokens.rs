@@ -1,4 +1,4 @@
-//! Tokens of service accounts, from `kubectl create token` to their end.
+//! Service account tokens, from `kubectl create token` to their invalidation.
 
 use evenkeel_tests::{
     harness::{ControlPlane, eventually},
@@ -19,7 +19,7 @@ async fn made(control_plane: &ControlPlane, path: &str, body: &Value) -> Value {
         .admin_endpoint()
         .once(Method::POST, path, Some(body))
         .await
-        .expect("an answer");
+        .expect("a response");
     assert_eq!(
         answer.code,
         StatusCode::CREATED,
@@ -38,7 +38,7 @@ fn bearer(control_plane: &ControlPlane, token: &str) -> Endpoint {
 
 async fn code(endpoint: &Endpoint, path: &str) -> StatusCode {
     let answer = endpoint.once(Method::GET, path, None).await;
-    answer.expect("an answer").code
+    answer.expect("a response").code
 }
 
 #[tokio::test]
@@ -64,12 +64,14 @@ async fn a_service_account_has_tokens_that_are_good_for_what_rbac_says() {
     let answer = made(&control_plane, &format!("{ACCOUNTS}/robot/token"), &asked).await;
     let token = answer["status"]["token"].as_str().expect("a token");
     let robot = bearer(&control_plane, token);
-    eventually("the binding counts", ARRIVES, async || {
-        match code(&robot, MAPS).await {
+    eventually(
+        "the RoleBinding takes effect",
+        ARRIVES,
+        async || match code(&robot, MAPS).await {
             StatusCode::OK => Ok(()),
             other => Err(other.to_string()),
-        }
-    })
+        },
+    )
     .await;
     assert_eq!(
         code(&robot, "/api/v1/namespaces/kube-system/configmaps").await,
@@ -120,15 +122,15 @@ async fn a_service_account_has_tokens_that_are_good_for_what_rbac_says() {
         }
     }
 
-    // The keys are in the store: a token outlives the process.
+    // The signing keys are in the store, so a token stays valid across a restart.
     control_plane.start_again().await;
     assert_eq!(code(&robot, MAPS).await, StatusCode::OK);
-    // Its namesake is somebody else.
+    // A token is not valid for a recreated service account of the same name.
     let gone = control_plane.admin_endpoint();
     let path = format!("{ACCOUNTS}/robot");
     gone.once(Method::DELETE, &path, None)
         .await
-        .expect("an answer");
+        .expect("a response");
     made(
         &control_plane,
         ACCOUNTS,
@@ -156,7 +158,7 @@ async fn kubectl_creates_tokens() {
             Some(&review),
         )
         .await
-        .expect("an answer");
+        .expect("a response");
     let whoami = whoami.json().expect("JSON");
     assert_eq!(
         whoami["status"]["userInfo"]["username"], "system:serviceaccount:default:robot",

@@ -1,4 +1,4 @@
-//! Workloads are spread over the zones that members really have nodes in, and what runs is kept so.
+//! Topology spread: workloads are spread over the zones in which members have nodes, and are rebalanced when those change.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::e2e::{
 
 const ZONE: &str = "topology.kubernetes.io/zone";
 
-/// Simulated in any case: which zones it has nodes in, and how many, is what these tests are about.
+/// Starts a member with two nodes per zone. It is always simulated, because these tests must control its zones.
 async fn member(name: &str, region: &str, zones: usize) -> Target {
     let population = Population {
         nodes: 2 * zones,
@@ -29,7 +29,7 @@ async fn member(name: &str, region: &str, zones: usize) -> Target {
     Target::populated(name, population).await
 }
 
-/// Waits until the agent has told of the nodes, and gives the zones of its cells.
+/// Waits until the agent has reported the ClusterTopology, and returns the zones of its cells.
 async fn zones(control_plane: &ControlPlane, cluster: &str) -> Vec<String> {
     let path = format!("/apis/topology.evenkeel.io/v1alpha1/clustertopologies/{cluster}");
     let topology = eventually(&format!("{cluster} has a topology"), ARRIVES, async || {
@@ -47,7 +47,7 @@ async fn zones(control_plane: &ControlPlane, cluster: &str) -> Vec<String> {
     zones
 }
 
-/// `change`: fields of the constraint.
+/// Returns a placement that spreads over zones. `change` overrides fields of the constraint.
 fn over_zones(change: &Value) -> Value {
     let mut constraint =
         json!({"maxSkew": 1, "topologyKey": ZONE, "whenUnsatisfiable": "DoNotSchedule"});
@@ -57,7 +57,7 @@ fn over_zones(change: &Value) -> Value {
     json!({"topologySpreadConstraints": [constraint]})
 }
 
-/// A Deployment, with more in the spec of its pods, and a policy with this placement.
+/// Creates a Deployment with `pods` merged into its pod spec, and a policy with this placement.
 async fn place(
     control_plane: &ControlPlane,
     namespace: &str,
@@ -87,7 +87,7 @@ async fn a_workload_spreads_into_a_zone_that_joins_later() {
     let body = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
     create(&control_plane, "/api/v1/namespaces", &body).await;
 
-    // One moves at a time, and the new one is there first.
+    // Rebalancing moves one replica at a time, and starts the new replica first.
     let witness = Witness::over(&control_plane, &members, &namespace, Limits::most(7));
 
     let _alpha = Agent::join(&control_plane, &members[0]);
@@ -108,7 +108,7 @@ async fn a_workload_spreads_into_a_zone_that_joins_later() {
 
     let _beta = Agent::join(&control_plane, &members[1]);
     control_plane.turns("beta", "True", JOINS).await;
-    // Each move waits until its replica is healthy, and then for a while: they come one after the other.
+    // Each step waits until its replica is healthy, and then for a cooldown, so the steps run in sequence.
     let moves = Duration::from_mins(1);
     let path = format!(
         "/apis/work.karmada.io/v1alpha2/namespaces/{namespace}/resourcebindings/web-deployment"
@@ -129,12 +129,12 @@ async fn a_workload_spreads_into_a_zone_that_joins_later() {
     arrives(&members[0], "web", 4).await;
     arrives(&members[1], "web", 2).await;
     assert!(control_plane.metric("evenkeel_failover_moves_total").await >= 4.0);
-    // There was as much time for one that is to stay.
+    // The workload with `rebalance: Never` has had as much time, and has not moved.
     placed(&control_plane, &namespace, "still", &[("alpha", 6)]).await;
     witness.agrees().await;
 }
 
-/// `alpha` has a zone of its own, which pods may not use: for its taint, or because they do not want it.
+/// `alpha` has its own zone, which pods cannot use because of its nodes' taint or because of their node selector.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_fields_of_a_constraint_say_which_zones_and_pods_count() {
     let control_plane = ControlPlane::start().await;
@@ -166,7 +166,7 @@ async fn the_fields_of_a_constraint_say_which_zones_and_pods_count() {
     let none = json!({});
     let choosy = json!({"nodeSelector": {"topology.kubernetes.io/region": "us-east-1"},
         "tolerations": [{"key": "gpu", "operator": "Exists"}]});
-    // Of three replicas so many are in beta: one, where the other zone counts and stays empty.
+    // The last column is how many of three replicas beta gets. It gets one if alpha's zone counts and stays empty.
     let table = [
         ("tainted", &none, json!({}), 1),
         (
@@ -206,7 +206,7 @@ async fn the_fields_of_a_constraint_say_which_zones_and_pods_count() {
     witness.agrees().await;
 }
 
-/// The scheduler in one cluster cannot know of a zone that has no nodes yet.
+/// An empty node pool counts as a topology domain, although kube-scheduler cannot know of a zone without nodes.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_empty_pool_of_a_hosted_cluster_is_a_place() {
     let control_plane = ControlPlane::start_with(Timings::SHORT, &["--rebalance=false"]).await;
@@ -239,7 +239,7 @@ async fn the_empty_pool_of_a_hosted_cluster_is_a_place() {
         control_plane.turns(&member.name, "True", JOINS).await;
         assert_eq!(zones(&control_plane, &member.name).await.len(), 1);
     }
-    // Three zones, and one replica for each: without the empty one it would be two in delta and one in gamma.
+    // Each of three zones gets one replica. Without the empty zone, delta would get two and gamma one.
     let witness = Witness::over(&control_plane, &members, &namespace, Limits::most(3));
     let none = json!({});
     let spread = over_zones(&none);

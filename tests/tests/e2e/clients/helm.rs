@@ -1,4 +1,4 @@
-//! helm, with the chart of tests/clients.
+//! Helm commands, run with the chart in tests/clients.
 
 use evenkeel_tests::harness::{Case, On};
 

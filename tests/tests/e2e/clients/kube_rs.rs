@@ -1,4 +1,4 @@
-//! kube-rs: what controllers written with it do all day.
+//! Compatibility with kube-rs: reflectors, discovery, finalizers, controllers and watches.
 
 use std::{sync::Arc, time::Duration};
 
@@ -25,7 +25,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::e2e::ARRIVES;
 
-/// A server with a namespace of the test's own.
+/// An API server, a client, and a namespace that only this test uses.
 struct Place {
     server: Server,
     client: Client,
@@ -44,8 +44,8 @@ impl Place {
         }
     }
 
-    /// Whether a watch can begin with what is there. Kubernetes does that only over an etcd that tells its progress
-    /// (3.4.31, 3.5.13), and clients then list.
+    /// Returns whether the server supports streaming lists (`sendInitialEvents`). kube-apiserver needs an etcd with watch
+    /// progress notifications for that (3.4.31, 3.5.13). Otherwise clients fall back to a list.
     async fn streams_lists(&self) -> bool {
         let path = format!(
             "/api/v1/namespaces/{}/configmaps?watch=true&sendInitialEvents=true&allowWatchBookmarks=true\
@@ -58,7 +58,7 @@ impl Place {
             .unwrap_or_else(|error| error.to_string())
             .contains("RequestWatchProgress is disabled");
         if refused {
-            eprintln!("this server's etcd is too old for lists by watches, so they are left out");
+            eprintln!("skipping streaming lists: this server's etcd is too old for them");
         }
         !refused
     }
@@ -75,7 +75,7 @@ fn map(name: &str, data: &Value) -> ConfigMap {
     .expect("a config map")
 }
 
-/// A store that a watcher keeps up to date until the guard is dropped.
+/// Starts a reflector that keeps the returned store up to date until the guard is dropped.
 fn reflect(
     api: Api<ConfigMap>,
     config: watcher::Config,
@@ -134,13 +134,13 @@ async fn reflectors_follow_by_both_ways_of_listing_and_over_a_restart() {
     for store in &stores {
         tokio::time::timeout(ARRIVES, store.wait_until_ready())
             .await
-            .expect("it lists in time")
-            .expect("it lists");
+            .expect("the store syncs in time")
+            .expect("the store syncs");
         holds(store, &["r-0", "r-1", "r-2"]).await;
     }
     maps.delete("r-1", &DeleteParams::default())
         .await
-        .expect("it goes");
+        .expect("deleted");
     let unlabelled = json!({"metadata": {"labels": null}});
     maps.patch("r-2", &PatchParams::default(), &Patch::Merge(&unlabelled))
         .await
@@ -151,7 +151,7 @@ async fn reflectors_follow_by_both_ways_of_listing_and_over_a_restart() {
     if let Some(control_plane) = place.server.own() {
         control_plane.start_again().await;
     }
-    eventually("the server takes writes", ARRIVES, async || {
+    eventually("the server accepts writes", ARRIVES, async || {
         maps.create(&PostParams::default(), &map("r-3", &json!({})))
             .await
     })
@@ -262,7 +262,7 @@ async fn kinds_are_found_and_objects_without_a_type_are_written() {
         deployments
             .get_opt("dry")
             .await
-            .expect("an answer")
+            .expect("a response")
             .is_none()
     );
 }
@@ -274,7 +274,7 @@ async fn a_finalizer_holds_an_object_until_the_cleanup_is_done() {
     let made = maps
         .create(&PostParams::default(), &map("held", &json!({})))
         .await
-        .expect("made");
+        .expect("created");
     let name = "example.org/held";
     let reconcile = async |object: ConfigMap| {
         finalizer(&maps, name, Arc::new(object), |event| async move {
@@ -287,12 +287,12 @@ async fn a_finalizer_holds_an_object_until_the_cleanup_is_done() {
         .expect("reconciled")
     };
     reconcile(made).await;
-    let held = maps.get("held").await.expect("there");
+    let held = maps.get("held").await.expect("it exists");
     assert_eq!(held.finalizers(), [name]);
     maps.delete("held", &DeleteParams::foreground())
         .await
         .expect("deletion begins");
-    let going = maps.get("held").await.expect("held");
+    let going = maps.get("held").await.expect("it still exists");
     assert!(going.metadata.deletion_timestamp.is_some());
     let uid = going.uid().unwrap_or_default();
     let gone = await_condition(
@@ -301,10 +301,10 @@ async fn a_finalizer_holds_an_object_until_the_cleanup_is_done() {
         kube::runtime::conditions::is_deleted(&uid),
     );
     let (_, waited) = tokio::join!(reconcile(going), tokio::time::timeout(ARRIVES, gone));
-    waited.expect("it is gone in time").expect("a watch");
+    waited.expect("it is deleted in time").expect("a watch");
 }
 
-/// Makes a copy of a map that the map owns.
+/// Reconciles a ConfigMap by applying a copy that the original owns.
 async fn copy(original: Arc<ConfigMap>, maps: Arc<Api<ConfigMap>>) -> kube::Result<Action> {
     let name = format!("{}-copy", original.name_any());
     let copy = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": original.data, "metadata": {
@@ -346,7 +346,7 @@ async fn a_controller_keeps_what_its_objects_own() {
     };
     maps.create(&PostParams::default(), &map("c", &json!({"a": "1"})))
         .await
-        .expect("made");
+        .expect("created");
     copied("1").await;
     let change = json!({"data": {"a": "2"}});
     maps.patch("c", &PatchParams::default(), &Patch::Merge(&change))
@@ -355,11 +355,11 @@ async fn a_controller_keeps_what_its_objects_own() {
     let first = copied("2").await;
     maps.delete("c-copy", &DeleteParams::default())
         .await
-        .expect("the copy goes");
-    eventually("the copy comes back", ARRIVES, async || {
+        .expect("the copy is deleted");
+    eventually("the copy is recreated", ARRIVES, async || {
         let again = copied("2").await;
         if again.uid() == first.uid() {
-            Err("it is the old one")
+            Err("the UID is unchanged")
         } else {
             Ok(())
         }
@@ -367,8 +367,8 @@ async fn a_controller_keeps_what_its_objects_own() {
     .await;
     maps.delete("c", &DeleteParams::background())
         .await
-        .expect("the original goes");
-    eventually("the copy goes with it", ARRIVES, async || {
+        .expect("the original is deleted");
+    eventually("the copy is collected", ARRIVES, async || {
         match maps.get_opt("c-copy").await {
             Ok(None) => Ok(()),
             other => Err(format!("{other:?}")),
@@ -378,8 +378,8 @@ async fn a_controller_keeps_what_its_objects_own() {
     ended.cancel();
     tokio::time::timeout(ARRIVES, controller)
         .await
-        .expect("it ends in time")
-        .expect("it ends");
+        .expect("the controller stops in time")
+        .expect("the controller does not panic");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -435,7 +435,7 @@ async fn events_come_in_their_order_from_where_a_list_ended() {
     let untyped: Api<DynamicObject> =
         Api::namespaced_with(place.client.clone(), &place.namespace, &resource);
     assert_eq!(
-        untyped.get("e").await.expect("there").data["data"]["count"],
+        untyped.get("e").await.expect("it exists").data["data"]["count"],
         "4"
     );
 }

@@ -1,5 +1,5 @@
-//! Clients that others made, which `tests/run.sh clients` installs below the target directory. Where one is not there,
-//! its test is skipped.
+//! Compatibility with third-party clients, which `tests/run.sh clients` installs in the target directory. A test is skipped
+//! if its client is missing.
 
 mod helm;
 mod kube_rs;
@@ -16,15 +16,15 @@ use tokio::{
     process::Command,
 };
 
-/// How long a client's checks may take together.
+/// The timeout for all checks of one client.
 const CHECKS: Duration = Duration::from_mins(2);
 
-/// The folder `tests/clients` of the project.
+/// Returns the path of `tests/clients`.
 fn sources() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("clients")
 }
 
-/// A file that the stage `clients` installed: `target/clients/PATH`.
+/// Returns `target/clients/PATH`, a file that `tests/run.sh clients` installs.
 fn installed(path: &str) -> PathBuf {
     let own = std::env::current_exe().expect("the test's own path");
     let mut candidates = own
@@ -36,8 +36,8 @@ fn installed(path: &str) -> PathBuf {
     })
 }
 
-/// Runs a client's program against a server. When it prints `restart` the control plane is killed and started again,
-/// and the program is told by a line. Panics with all that it printed when a check fails.
+/// Runs a client's check program against a server. When the program prints `restart`, the control plane is killed and
+/// restarted, and the program then gets a newline on stdin. Panics with the program's output if a check fails.
 async fn run(mut server: Server, command: &mut Command) {
     let namespace = server.namespace().await;
     if server.own().is_some() {
@@ -65,7 +65,7 @@ async fn run(mut server: Server, command: &mut Command) {
                 && let Some(control_plane) = server.own()
             {
                 control_plane.start_again().await;
-                input.write_all(b"\n").await.expect("it reads on");
+                input.write_all(b"\n").await.expect("stdin is open");
             }
             printed.push_str(&line);
             printed.push('\n');
@@ -81,7 +81,7 @@ async fn run(mut server: Server, command: &mut Command) {
         tokio::time::timeout(CHECKS, async { tokio::join!(talk, complain) })
             .await
             .unwrap_or_else(|_| panic!("{command:?}: not done within {CHECKS:?}"));
-    let status = child.wait().await.expect("it ended");
+    let status = child.wait().await.expect("an exit status");
     assert!(status.success(), "{status}\n{printed}{complaints}");
 }
 
@@ -95,7 +95,7 @@ async fn the_python_client_works() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_javascript_client_works_and_its_informer_survives_a_restart() {
     let modules = installed("javascript/node_modules");
-    // Modules are looked for beside the program.
+    // Node.js looks for modules next to the script.
     let server = Server::start().await;
     let script = server.folder().path().join("check.mjs");
     std::fs::copy(sources().join("javascript/check.mjs"), &script).expect("a copy");

@@ -1,4 +1,4 @@
-//! Data outlives a slip.
+//! Protection against accidental data loss: PersistentVolumeClaims, CRDs, dependencies and deletion protection.
 
 use serde_json::{Value, json};
 
@@ -190,7 +190,7 @@ async fn a_dependency_stays_until_the_rollout_that_drops_it_is_healthy() {
     fleet.hub.apply(&version("two", "fixed")).await;
     fleet.m[0].loses("v1/configmaps/one").await;
 
-    // A claim that is deleted just after its workload is deleted, and not released in between.
+    // A claim that is deleted right after its workload must be deleted in the member too, not released in between.
     let with_claim = deployment(
         "",
         &format!("volumes: [{{name: d, persistentVolumeClaim: {{claimName: data}}}}], {APP}"),

@@ -1,4 +1,4 @@
-//! A control plane with real members `m1` and `m2`, and one namespace. `$NS` in a manifest, a command or an address stands for it.
+//! A control plane with real members `m1` and `m2`, and one namespace, which replaces `$NS` in manifests, commands and addresses.
 
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ impl Side {
             .await
     }
 
-    /// Runs kubectl, which has to succeed, and returns its warnings.
+    /// Runs kubectl, asserts that it succeeds, and returns its warnings.
     pub async fn run_with(&self, arguments: &str, manifests: &str) -> String {
         let printed = self.try_with(arguments, manifests).await;
         assert_eq!(
@@ -91,7 +91,7 @@ impl Side {
         .replace("$NS", &self.namespace)
     }
 
-    /// Returns an object or a list, or null.
+    /// Returns an object or a list, or null if it does not exist.
     pub async fn get(&self, address: &str) -> Value {
         self.objects
             .get(&self.path(address))
@@ -151,10 +151,10 @@ impl Side {
     }
 
     pub async fn loses(&self, address: &str) {
-        self.until(address, "it is gone", Value::is_null).await;
+        self.until(address, "it is deleted", Value::is_null).await;
     }
 
-    /// Waits until the agent has taken its marks off an object that is not being deleted.
+    /// Waits until the agent has removed its `managed` label from an object, and asserts that the object is not being deleted.
     pub async fn keeps_released(&self, address: &str) {
         self.becomes(address, "/metadata/labels/karmada.io~1managed", Value::Null)
             .await;
@@ -192,7 +192,7 @@ impl Side {
             .to_owned()
     }
 
-    /// Waits for an event on an object of this kind whose message has a text.
+    /// Waits for an event with this reason on an object of this kind, whose message contains `text`.
     pub async fn has_event(&self, kind: &str, reason: &str, text: &str) {
         let matches = |event: &Value| {
             event["involvedObject"]["kind"] == kind
@@ -252,7 +252,7 @@ pub const WEB: &str = "apps/v1/deployments/web";
 pub const APP: &str = "containers: [{name: app, image: app}]";
 
 pub struct Fleet {
-    // Agents end first, or they would put back what the members clean up.
+    // Agents are dropped first, or they would recreate the objects that their members clean up.
     pub agents: Vec<Agent>,
     pub hub: Side,
     pub m: Vec<Side>,
@@ -274,14 +274,14 @@ impl Fleet {
     }
 
     pub async fn of(members: Vec<Target>, flags: &[&str]) -> Self {
-        // Real members share the processors, and may answer a probe late.
+        // Real members share the machine's CPUs, and may respond to a probe late.
         let timings = Timings {
             monitor_grace: Duration::from_secs(6),
             threshold: Duration::from_secs(5),
             ..Timings::SHORT
         };
         let control_plane = ControlPlane::start_with(timings, flags).await;
-        // A replica on etcd is ready before its controllers have published what an agent joins with.
+        // A replica on etcd is ready before its controllers have published the cluster-info that an agent needs to join.
         let info = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
         eventually("cluster-info exists", crate::e2e::ARRIVES, async || {
             control_plane.object(info).await

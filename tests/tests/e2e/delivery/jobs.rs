@@ -1,4 +1,4 @@
-//! Jobs run once.
+//! A propagated Job runs only once.
 
 use serde_json::{Value, json};
 
@@ -91,7 +91,7 @@ async fn a_share_that_stands_is_never_changed() {
     for member in &fleet.m {
         member.becomes(JOB, "/spec/completions", 4).await;
     }
-    // The placement no longer divides anything, and the shares stand all the same.
+    // The new placement does not divide the Job, but each cluster keeps the completions that it was assigned.
     fleet.place("batch/v1/Job", "m1", "", "").await;
     fleet
         .hub

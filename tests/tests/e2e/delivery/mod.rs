@@ -1,4 +1,4 @@
-//! Delivery to real Kubernetes members, by agents with the rights of the shipped manifest.
+//! Delivery to real Kubernetes members, by agents with the RBAC permissions of the shipped manifest.
 
 mod data;
 mod fixture;

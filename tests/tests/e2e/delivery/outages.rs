@@ -1,4 +1,4 @@
-//! Members that die, return, or go back in time.
+//! Members that fail, recover, or are restored from a backup.
 
 use evenkeel_tests::harness::Target;
 use serde_json::{Value, json};
@@ -102,7 +102,7 @@ async fn a_dead_cluster_does_not_keep_a_recreated_template_from_the_others() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_cluster_can_be_deleted_while_replicas_move_to_it() {
-    // The simulated member's controllers stand still, so the move never ends.
+    // The simulated member's controllers are frozen, so the rebalance never finishes.
     let members = vec![
         Target::real("m1", 0).await,
         Target::simulated("m2", "us-east-1").await,

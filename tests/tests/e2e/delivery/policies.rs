@@ -1,4 +1,4 @@
-//! Nothing that a policy selects is dropped silently, and an override stays within its object.
+//! No object that a policy selects is dropped silently, and an override cannot affect another object.
 
 use evenkeel_tests::harness::etcd::Etcd;
 use serde_json::{Value, json};

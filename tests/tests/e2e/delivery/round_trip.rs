@@ -1,4 +1,4 @@
-//! Every kind arrives as `kubectl apply` would have made it, and comes to rest.
+//! Every kind reaches the member as `kubectl apply` would have created it, and is not written again afterwards.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -48,7 +48,7 @@ fn manifests(objects: &[Value]) -> String {
         .join("\n---\n")
 }
 
-/// Returns `API_VERSION/KIND`, the plural and the scope of the built-in kinds that a server can store and that are templates.
+/// Returns `API_VERSION/KIND`, the plural and the scope of each built-in kind that a server stores and that can be propagated.
 async fn template_kinds(client: kube::Client) -> Vec<(String, String, bool)> {
     let discovery = kube::Discovery::new(client).run_aggregated().await.unwrap();
     let kinds = discovery
@@ -71,7 +71,7 @@ async fn template_kinds(client: kube::Client) -> Vec<(String, String, bool)> {
         .collect()
 }
 
-/// Returns an object without what differs between two clusters, and without the marks of kubectl and the agent.
+/// Strips the fields that differ between two clusters, and the labels and annotations of kubectl and the agent.
 fn comparable(mut object: Value) -> Value {
     fn strip(value: &mut Value) {
         const LOCAL: [&str; 12] = [
@@ -194,7 +194,7 @@ async fn every_built_in_kind_makes_the_round_trip() {
         .await;
         tokio::join!(fleet.hub.apply(&manifests), twin.apply(&manifests));
         eventually(
-            &format!("{step:?}: the members are alike"),
+            &format!("{step:?}: the members are equal"),
             SETTLES,
             async || {
                 let (placed, applied) =
@@ -247,7 +247,7 @@ async fn every_built_in_kind_makes_the_round_trip() {
         }
     }
 
-    // Kubernetes' aggregation controller recreates a role that is deleted while one of its parts changes.
+    // Kubernetes' aggregation controller recreates a role that is deleted while a role that it aggregates changes.
     fleet.hub.run("delete clusterrole $NS-aggregated").await;
     fleet.m[0]
         .loses("/rbac.authorization.k8s.io/v1/clusterroles/$NS-aggregated")

@@ -1,4 +1,4 @@
-//! Status tells the truth about the current manifest.
+//! The status of a binding always describes the current manifest.
 
 use serde_json::{Value, json};
 
@@ -23,7 +23,7 @@ async fn an_edit_that_the_member_rejects_with_500_is_not_applied() {
         .hub
         .has_condition(super::fixture::WIDGET_CRD, "Established", "True")
         .await;
-    // A restart spares the wait for the agent's next discovery.
+    // Restarting the agent avoids the wait for its next discovery.
     let mut fleet = fleet;
     fleet.m[0]
         .has_condition(super::fixture::WIDGET_CRD, "Established", "True")

@@ -1,4 +1,4 @@
-//! Who owns the fields of an object that the member had before, or that its autoscaler scales.
+//! Field ownership when an existing member object is adopted, or when an autoscaler in the member scales it.
 
 use serde_json::{Value, json};
 
@@ -68,7 +68,7 @@ async fn a_takeover_restarts_nothing_and_every_later_edit_takes_effect() {
         .becomes("v1/configmaps/web", "/data", json!({"a": "x"}))
         .await;
 
-    // A field that the member had first, and the template names only for a while.
+    // The member sets a label first. It is removed when the resource template sets it too and later drops it.
     member.run("label configmap web both=x").await;
     fleet.hub.run("label configmap web both=x seen=x").await;
     member

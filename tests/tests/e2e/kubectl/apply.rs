@@ -1,10 +1,10 @@
-//! Apply, diff, create and replace: from manifests to objects.
+//! `kubectl apply`, `diff`, `create -f` and `replace`.
 
 use evenkeel_tests::harness::{Case, On};
 
 pub const CASES: &[Case] = &[
     Case {
-        name: "client-side apply makes, changes, removes, and keeps what others set",
+        name: "client-side apply creates, updates and removes fields, and keeps those of others",
         on: On::Any,
         script: r#"
             $ cat > web.yaml <<END
@@ -57,7 +57,7 @@ pub const CASES: &[Case] = &[
         "#,
     },
     Case {
-        name: "what was created otherwise is adopted with a warning",
+        name: "an object that apply did not create is adopted with a warning",
         on: On::Any,
         script: r#"
             $ kubectl create configmap raw --from-literal=a=1
@@ -75,7 +75,7 @@ pub const CASES: &[Case] = &[
         "#,
     },
     Case {
-        name: "a mistake in a manifest is told",
+        name: "errors in a manifest are reported",
         on: On::Any,
         script: r#"
             $ cat > typo.yaml <<END
@@ -195,7 +195,7 @@ pub const CASES: &[Case] = &[
         "#,
     },
     Case {
-        name: "diff says by its exit code whether there is one",
+        name: "diff reports a difference in its exit code",
         on: On::Any,
         script: r#"
             $ kubectl create configmap d --from-literal=a=1 --dry-run=client -o yaml > d.yaml
@@ -286,7 +286,7 @@ pub const CASES: &[Case] = &[
         "#,
     },
     Case {
-        name: "apply --prune removes what is no longer in the manifests",
+        name: "apply --prune deletes objects that are not in the manifests",
         on: On::Any,
         script: r"
             $ kubectl create configmap one -o json --dry-run=client > one.json

@@ -1,4 +1,4 @@
-//! Edit, patch, scale, label, annotate and set: objects in place.
+//! `kubectl edit`, `patch`, `scale`, `label`, `annotate` and `set`.
 
 use evenkeel_tests::harness::{Case, On};
 
@@ -43,7 +43,7 @@ pub const CASES: &[Case] = &[
         "#,
     },
     Case {
-        name: "an edit that is refused keeps what was typed",
+        name: "a rejected edit is saved to a file",
         on: On::Any,
         script: r#"
             $ kubectl create deployment w --image=registry.example/web:1
@@ -91,7 +91,7 @@ pub const CASES: &[Case] = &[
         "#,
     },
     Case {
-        name: "patch in its types",
+        name: "every patch type",
         on: On::Any,
         script: r#"
             $ kubectl create deployment p --image=registry.example/web:1
@@ -159,7 +159,7 @@ pub const CASES: &[Case] = &[
         "#,
     },
     Case {
-        name: "scale, with a condition and by selector",
+        name: "scale, with a precondition and by selector",
         on: On::Any,
         script: r#"
             $ kubectl create deployment s --image=registry.example/web:1 --replicas=2

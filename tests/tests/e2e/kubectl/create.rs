@@ -1,4 +1,4 @@
-//! Create, run and expose: every generator, which send protobuf in all groups.
+//! The generators of `kubectl create`, `run` and `expose`, which send protobuf for all API groups.
 
 use evenkeel_tests::harness::{Case, On};
 
@@ -176,7 +176,7 @@ pub const CASES: &[Case] = &[
         "#,
     },
     Case {
-        name: "namespaces, accounts and rights",
+        name: "namespaces, service accounts and RBAC",
         on: On::Any,
         script: r#"
             $ kubectl create namespace $NS

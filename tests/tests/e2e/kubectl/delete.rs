@@ -1,4 +1,4 @@
-//! Delete and wait.
+//! `kubectl delete` and `wait`.
 
 use evenkeel_tests::harness::{Case, On};
 
@@ -75,7 +75,7 @@ pub const CASES: &[Case] = &[
         "#,
     },
     Case {
-        name: "finalizers hold an object until they are taken away",
+        name: "finalizers block deletion until they are removed",
         on: On::Any,
         script: r#"
             $ kubectl create configmap f; kubectl patch cm f --type=merge -p '{"metadata":{"finalizers":["example.com/wait"]}}'
@@ -104,7 +104,7 @@ pub const CASES: &[Case] = &[
         "#,
     },
     Case {
-        name: "a controller's objects go with it, before it, or stay",
+        name: "background, foreground and orphan cascading",
         on: On::Any,
         script: r#"
             $ cat > owned.sh <<'END'
@@ -147,7 +147,7 @@ pub const CASES: &[Case] = &[
         "#,
     },
     Case {
-        name: "a namespace goes with all that is in it",
+        name: "deleting a namespace deletes its contents",
         on: On::Any,
         script: r#"
             $ kubectl create ns $NS-2; kubectl create configmap c -n $NS-2; kubectl create deployment d -n $NS-2 --image=registry.example/web:1

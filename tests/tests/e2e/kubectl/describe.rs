@@ -1,4 +1,4 @@
-//! What describe prints.
+//! The output of `kubectl describe`.
 
 use evenkeel_tests::harness::{Case, On};
 
@@ -120,7 +120,7 @@ pub const CASES: &[Case] = &[
         "#,
     },
     Case {
-        name: "describe what controllers of a cluster would change",
+        name: "describe objects that a real cluster's controllers would modify",
         on: On::Ours,
         script: r"
             $ kubectl create deployment d --image=registry.example/web:1 --port=80 | cat; kubectl describe deployment d

@@ -1,11 +1,11 @@
-//! What a new user sees of a control plane and of its clusters.
+//! The first kubectl commands that a new user runs against a control plane and its Clusters.
 
 use evenkeel_tests::harness::{Agent, ControlPlane, Target, eventually};
 use tokio::io::{AsyncBufReadExt, BufReader};
 
 use crate::e2e::{ARRIVES, JOINS};
 
-/// The cells of a table, by line.
+/// Splits a table into rows of cells.
 fn cells(table: &str) -> Vec<Vec<&str>> {
     table
         .lines()
@@ -235,7 +235,7 @@ async fn clusters_are_shown_described_labelled_watched_and_deleted() {
     );
     drop(watching);
 
-    let events = eventually("there are events of the cluster", ARRIVES, async || {
+    let events = eventually("the cluster has events", ARRIVES, async || {
         let events = kubectl.ok(&["get", "events", "-A"]).await;
         if events.contains("cluster/alpha") {
             Ok(events)

@@ -1,10 +1,10 @@
-//! Get, watch and events: how objects are shown.
+//! `kubectl get`, `get --watch` and `events`.
 
 use evenkeel_tests::harness::{Case, On};
 
 pub const CASES: &[Case] = &[
     Case {
-        name: "every output",
+        name: "every output format",
         on: On::Any,
         script: r#"
             $ kubectl create configmap one --from-literal=a=1; kubectl create configmap two --from-literal=a=2 --from-literal=b.c=3; kubectl label cm one two set=1; kubectl label cm one tier=gold

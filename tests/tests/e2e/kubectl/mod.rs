@@ -1,4 +1,4 @@
-//! What a user types, and what they see: tables of scripts, a file for each group of verbs.
+//! kubectl compatibility: tables of commands with their expected output, in one file per group of verbs.
 
 mod apply;
 mod change;
@@ -12,7 +12,7 @@ mod server;
 
 use evenkeel_tests::harness::{Case, Server};
 
-/// Runs a table against a server of its own.
+/// Runs a table of cases against its own server.
 async fn tell(cases: &[Case]) {
     evenkeel_tests::harness::skip::require_program("kubectl");
     Server::start().await.tell(cases).await;

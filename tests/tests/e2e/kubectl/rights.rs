@@ -1,4 +1,4 @@
-//! Who may do what.
+//! RBAC authorization, as seen through kubectl.
 
 use evenkeel_tests::{
     ca::Validity,
@@ -60,12 +60,14 @@ async fn rights_are_asked_for_and_answered() {
             "--group=readers",
         ])
         .await;
-    eventually("the binding holds", ARRIVES, async || {
-        match reader.run(&["get", "configmaps", "-n", "team"]).await {
+    eventually(
+        "the RoleBinding takes effect",
+        ARRIVES,
+        async || match reader.run(&["get", "configmaps", "-n", "team"]).await {
             printed if printed.code == Some(0) => Ok(()),
             printed => Err(printed.stderr),
-        }
-    })
+        },
+    )
     .await;
     assert!(
         reader

@@ -1,4 +1,4 @@
-//! What a user asks of the server itself: explain, resources, rights, versions, rollouts, certificates, definitions.
+//! `kubectl explain`, `api-resources`, `auth`, `version`, `rollout` and `certificate`, node and pod commands, and CRDs.
 
 use evenkeel_tests::harness::{Case, On};
 
@@ -158,7 +158,7 @@ pub const CASES: &[Case] = &[
         ",
     },
     Case {
-        name: "rights",
+        name: "auth",
         on: On::Any,
         script: r#"
             $ kubectl auth whoami -o jsonpath='{.status.userInfo.groups}' | grep -o system:authenticated
@@ -234,7 +234,7 @@ pub const CASES: &[Case] = &[
         "#,
     },
     Case {
-        name: "what is not here says so",
+        name: "commands that need nodes or running pods",
         on: On::Ours,
         script: r#"
             $ kubectl get nodes
@@ -345,7 +345,7 @@ pub const CASES: &[Case] = &[
         "#,
     },
     Case {
-        name: "definitions",
+        name: "CRDs",
         on: On::Any,
         script: r#"
             $ cat > crd.yaml <<END
