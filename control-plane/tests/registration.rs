@@ -1,4 +1,4 @@
-//! Joining, in one process: a token, a request, a certificate, its renewal, and what is refused.
+//! In-process tests of cluster registration: tokens, certificate requests, renewal and rejections.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,7 +26,7 @@ use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
-/// A control plane's access and enrolment over a store in memory.
+/// A control plane's authentication, admission and registration controller on an in-memory store.
 struct House {
     server: Arc<Server>,
     store: Store,
@@ -118,7 +118,7 @@ impl House {
         self.kind("certificates.k8s.io", "CertificateSigningRequest")
     }
 
-    /// Makes a token and becomes its bearer.
+    /// Creates a bootstrap token and returns the user that it authenticates as.
     async fn bearer(&self, cluster: Option<&str>) -> UserInfo {
         let issued = NewToken {
             description: String::new(),
@@ -146,7 +146,7 @@ impl House {
         .unwrap()
     }
 
-    /// Asks for the certificate of an agent. The identity in it, or why not.
+    /// Requests an agent's certificate. Returns the identity in it, or the reason for the rejection.
     async fn ask(&self, user: &UserInfo, cluster: &str) -> Result<UserInfo, String> {
         self.ask_as(
             user,
@@ -168,7 +168,7 @@ impl House {
             .user)
     }
 
-    /// Whom the server takes the bearer of a certificate for.
+    /// Returns the user that a certificate authenticates as.
     fn who(&self, certificate: &[u8]) -> UserInfo {
         let credentials = Credentials {
             certificate: Some(certificate),
@@ -178,7 +178,7 @@ impl House {
         chain::authenticate(&self.access.authenticators, &credentials).unwrap()
     }
 
-    /// The certificate that comes of a request, in DER, or why there is none.
+    /// Submits a request. Returns the certificate in DER, or the reason why none was issued.
     async fn certificate(
         &self,
         user: &UserInfo,
@@ -235,7 +235,7 @@ impl House {
             }
         })
         .await
-        .map_err(|_| "nothing came of the request".to_owned())?;
+        .map_err(|_| "the request timed out".to_owned())?;
         let Some(certificate) = request["status"]["certificate"].as_str() else {
             return Err(request["status"]["conditions"].to_string());
         };
@@ -243,7 +243,7 @@ impl House {
         Ok(pem.into_contents())
     }
 
-    /// A Cluster, as its agent makes it.
+    /// Creates a Cluster with the ID that its agent would set.
     async fn add_cluster(&self, name: &str) {
         let json =
             json!({"metadata": {"name": name}, "spec": {"id": format!("id-{name}")}}).to_string();
@@ -275,15 +275,15 @@ async fn a_token_enrols_its_cluster_and_the_agent_renews() {
     let agent = house.ask(&bearer, "north").await.unwrap();
     assert_eq!(agent.name, "system:karmada:agent:north");
     assert_eq!(agent.groups, [AGENTS_GROUP]);
-    // A bound token may enrol its cluster again: the agent lost its key.
+    // A bound token may register its cluster again, for an agent that has lost its key.
     house.ask(&bearer, "north").await.unwrap();
     let gone = house.ask(&agent, "north").await.unwrap_err();
-    assert!(gone.contains("there is no Cluster"), "{gone}");
+    assert!(gone.contains("does not exist"), "{gone}");
     house.add_cluster("north").await;
     assert_eq!(house.ask(&agent, "north").await.unwrap().name, agent.name);
 }
 
-/// Regression: it counted for nothing when the clock of whoever had seen to the removal was a little ahead.
+/// A new certificate must be valid even if the clock of the replica that recorded the removal is slightly ahead.
 #[tokio::test]
 async fn a_certificate_from_after_the_removal_of_its_cluster_counts() {
     let house = House::new().await;
@@ -312,7 +312,7 @@ async fn nobody_gets_the_identity_of_another() {
     for (user, cluster, expected) in [
         (&any, "north", "is taken"),
         (&any, "south", "is claimed by"),
-        (&bound, "south", "made for another cluster"),
+        (&bound, "south", "bound to a cluster other than"),
         (&south, "north", "its own certificate only"),
     ] {
         let why = house.ask(user, cluster).await.unwrap_err();

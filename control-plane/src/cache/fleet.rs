@@ -1,7 +1,7 @@
-//! The clusters in memory: each reduced to what controllers look at, parsed once per change.
+//! The Cluster cache: every Cluster, reduced to the fields that controllers read and parsed once per change.
 //!
-//! A busy agent writes its status every few seconds, and nearly all of it (counts, summaries) decides nothing. Whoever
-//! subscribes is told of a cluster only when its summary changed.
+//! A busy agent writes its status every few seconds, and most of it (counts, resource summaries) affects no decision.
+//! Subscribers are notified only when something other than a cluster's capacity or topology changes.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -34,27 +34,27 @@ use tokio::{sync::watch, time::Instant};
 
 use crate::cache::readiness::{Mode, Ready, Standing};
 
-/// The store's name for clusters.
+/// Returns the store resource of Clusters.
 pub fn resource() -> Resource {
     Resource::new("cluster.karmada.io", "clusters")
 }
 
-/// What controllers look at of a cluster.
+/// The fields of a Cluster that controllers read.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Summary {
     pub uid: Arc<str>,
     pub mode: Mode,
-    /// Status by type, of all conditions.
+    /// The status of every condition, by condition type.
     pub conditions: BTreeMap<String, String>,
-    /// The Ready condition; `None`: there is none.
+    /// The Ready condition, if the cluster has one.
     pub ready: Option<Condition>,
-    /// Being deleted.
+    /// Whether the Cluster has a deletion timestamp.
     pub terminating: bool,
-    /// It holds this program's finalizer.
+    /// Whether the Cluster has the control plane's finalizer.
     pub held: bool,
-    /// As on the object.
+    /// The taints in `spec.taints`.
     pub taints: Vec<k8s_openapi::api::core::v1::Taint>,
-    /// For placement.
+    /// The scheduler's view of the cluster.
     pub view: Arc<ClusterView>,
 }
 
@@ -65,7 +65,7 @@ impl Summary {
             .map_or(Ready::Never, |ready| Ready::from_status(&ready.status))
     }
 
-    /// Whether nothing but its room differs.
+    /// Returns whether the two summaries are equal apart from capacity and topology.
     fn is_alike(&self, other: &Self) -> bool {
         let Self {
             uid,
@@ -96,37 +96,37 @@ impl Summary {
     }
 }
 
-/// Fewer clusters than this are not worth a thread.
+/// The minimum number of clusters per thread during the initial load.
 const LEAST_SHARE: usize = 1000;
 
-/// How many different lists of node sizes are looked through to find one's own.
+/// The maximum number of distinct resource model lists that are interned.
 const SHARED_MODELS: usize = 32;
 
-/// Every cluster as placement sees it, sorted by name.
+/// The scheduler's view of every cluster, sorted by name.
 pub type Views = Arc<[Arc<ClusterView>]>;
 
-/// All clusters, by name.
+/// The cache of all Clusters, by name.
 #[derive(Default)]
 pub struct Fleet {
     clusters: RwLock<BTreeMap<Arc<str>, Arc<Summary>>>,
-    /// What placement sees of them, from the first that asks until one of them changes. Locked after `clusters`.
+    /// The cached result of [`views`](Self::views), cleared when any cluster changes. Lock it after `clusters`.
     views: Mutex<Option<Views>>,
-    /// See [`census`](Self::census): from the first that asks until more than the room of one changes. Locked after `clusters`.
+    /// The cached result of [`ready_counts`](Self::ready_counts). Capacity changes keep it. Lock it after `clusters`.
     census: Mutex<Option<(usize, usize)>>,
-    /// Counts what may have brought room, changed with the clusters themselves.
+    /// Counts the changes that may have added capacity. It is updated under the write lock of `clusters`.
     changes: AtomicU64,
     subscribers: Mutex<Vec<WorkQueue<Arc<str>>>>,
-    /// When clusters turned Ready, of those for which that was seen.
+    /// When each cluster last became Ready, if this process observed the transition.
     turned: Mutex<HashMap<Arc<str>, Instant>>,
-    /// Counts changes of what clusters have room for, and of nothing else of them.
+    /// Counts the changes that affect only a cluster's capacity or topology.
     room: watch::Sender<u64>,
-    /// When that changed, by cluster.
+    /// When each cluster's resource summary last changed.
     reported: Mutex<HashMap<Arc<str>, Instant>>,
-    /// Their nodes, by the name of the cluster, which may not be there yet.
+    /// The node topology of each cluster, by name. A topology may arrive before its Cluster.
     topologies: RwLock<HashMap<Arc<str>, Arc<Topology>>>,
-    /// Lists of what clusters serve, by the hash of their text: most clusters share one.
+    /// Interned API lists, by the hash of their JSON. Most clusters serve the same APIs.
     apis: Mutex<HashMap<u64, Arc<Apis>>>,
-    /// Node sizes of clusters, at most [`SHARED_MODELS`] of them: most clusters share one list.
+    /// Interned resource model lists, at most [`MAX_INTERNED_MODELS`]. Most clusters have the same list.
     models: Mutex<Vec<Arc<[ResourceModel]>>>,
 }
 
@@ -135,7 +135,7 @@ impl Fleet {
         self.clusters.read().get(name).cloned()
     }
 
-    /// The names of all.
+    /// Returns the names of all clusters.
     pub fn names(&self) -> Vec<Arc<str>> {
         self.clusters.read().keys().cloned().collect()
     }
@@ -148,7 +148,7 @@ impl Fleet {
         self.clusters.read().is_empty()
     }
 
-    /// Every cluster as placement sees it, sorted by name; and a number that grows when one of them may have got room.
+    /// Returns the scheduler's view of every cluster, sorted by name, and a counter that grows when capacity may have grown.
     pub fn views(&self) -> (Views, u64) {
         let clusters = self.clusters.read();
         let mut known = self.views.lock();
@@ -159,7 +159,7 @@ impl Fleet {
         (Arc::clone(views), self.changes.load(Ordering::Acquire))
     }
 
-    /// How many clusters are Ready, and of how many that ever were judged and are to stay.
+    /// Returns the number of Ready clusters and the total. Both omit clusters that are terminating or have no Ready condition.
     pub fn census(&self) -> (usize, usize) {
         let clusters = self.clusters.read();
         let judged = clusters
@@ -173,27 +173,27 @@ impl Fleet {
         })
     }
 
-    /// When a cluster last turned Ready, if that was seen.
+    /// Returns when a cluster last became Ready, if this process observed the transition.
     pub fn turned(&self, name: &str) -> Option<Instant> {
         self.turned.lock().get(name).copied()
     }
 
-    /// Changes of what clusters have room for. They move nothing that has a place; who waits for room looks again.
+    /// Subscribes to capacity changes. They never move scheduled replicas, but unschedulable workloads are retried on them.
     pub fn room(&self) -> watch::Receiver<u64> {
         self.room.subscribe()
     }
 
-    /// How long a cluster's report of its room has been as it is; `None`: it has none.
+    /// Returns how long a cluster's resource summary has been unchanged, or `None` if it has never reported one.
     pub fn reported(&self, name: &str) -> Option<Duration> {
         self.reported.lock().get(name).map(Instant::elapsed)
     }
 
-    /// The names of clusters that change from now on, and of all that are there.
+    /// Returns a work queue that holds the names of all current clusters and receives each name that changes later.
     pub fn subscribe(&self) -> WorkQueue<Arc<str>> {
         let queue = WorkQueue::default();
         let mut subscribers = self.subscribers.lock();
         queue.add_all(self.clusters.read().keys().cloned());
-        // Controllers come and go with the leadership.
+        // Controllers restart with every leadership term, which leaves their old queues behind.
         subscribers.retain(|subscriber| !subscriber.is_abandoned());
         subscribers.push(queue.clone());
         queue
@@ -211,7 +211,7 @@ impl Fleet {
     }
 
     fn load(&self, objects: &[Event]) {
-        // Nothing is decided before all are read: a large fleet gets all processors for it.
+        // No controller can start until every cluster is parsed, so a large fleet is parsed on all CPUs.
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let mut shares = objects.chunks(objects.len().div_ceil(processors).max(LEAST_SHARE));
         let read = |share: &[Event]| share.iter().for_each(|event| self.put(&event.object));
@@ -224,7 +224,7 @@ impl Fleet {
         });
     }
 
-    /// Takes over what the nodes of a cluster are like; `None`: nobody reports them.
+    /// Sets the node topology of a cluster. `None` means that no agent reports one.
     pub fn lay(&self, name: &str, topology: Option<Topology>) {
         let mut topologies = self.topologies.write();
         let known = topologies.get(name).map(Arc::as_ref);
@@ -244,8 +244,8 @@ impl Fleet {
         let summary = match self.summarize(&object.json) {
             Ok(summary) => summary,
             Err(error) => {
-                // Validation keeps such objects out; one from an older version may still be there.
-                tracing::warn!(cluster = %name, %error, "a cluster cannot be read and is left alone");
+                // Validation rejects such objects, but an older version may have stored one.
+                tracing::warn!(cluster = %name, %error, "failed to decode Cluster, ignoring it");
                 self.remove(&name);
                 return;
             }
@@ -253,7 +253,7 @@ impl Fleet {
         self.take(&name, Some(summary));
     }
 
-    /// Puts a summary in the place of the one before, with the nodes as they are known now; `None`: only these are new.
+    /// Replaces a cluster's summary and attaches its current topology. With `None`, only the topology is updated.
     fn take(&self, name: &Arc<str>, summary: Option<Summary>) {
         let (before, summary, is_alike, room_differs) = {
             let mut clusters = self.clusters.write();
@@ -261,7 +261,7 @@ impl Fleet {
             let Some(mut summary) = summary.or_else(standing) else {
                 return;
             };
-            // Read while nobody else writes clusters: the last one to come takes the latest of both.
+            // Reading the topology under the write lock ensures that the last writer sees both the latest summary and topology.
             let topology = self.topologies.read().get(name).cloned();
             if summary.view.topology != topology {
                 Arc::make_mut(&mut summary.view).topology = topology;
@@ -320,9 +320,9 @@ impl Fleet {
         }
     }
 
-    /// Reduces a Cluster's JSON.
+    /// Parses a Cluster's JSON into its summary.
     pub fn summarize(&self, json: &[u8]) -> Result<Summary, serde_json::Error> {
-        // That it is UTF-8 is seen faster for all of it than string by string.
+        // Validating UTF-8 once for the whole document is faster than validating each string.
         let json = std::str::from_utf8(json).map_err(serde::de::Error::custom)?;
         let slim: Slim<'_> = serde_json::from_str(json)?;
         let finalizers = slim.metadata.finalizers.unwrap_or_default();
@@ -372,7 +372,7 @@ impl Fleet {
         })
     }
 
-    /// Puts the list that another cluster has already in the place of one that is equal.
+    /// Replaces `models` with an equal list that another cluster already uses, if there is one.
     fn share(&self, models: &mut Arc<[ResourceModel]>) {
         let mut known = self.models.lock();
         if let Some(same) = known.iter().find(|known| *known == models) {
@@ -380,7 +380,7 @@ impl Fleet {
             return;
         }
         if known.len() >= SHARED_MODELS {
-            // Lists that no cluster has any more.
+            // Drop the lists that no cluster uses.
             known.retain(|models| Arc::strong_count(models) > 1);
         }
         if known.len() < SHARED_MODELS {
@@ -388,7 +388,7 @@ impl Fleet {
         }
     }
 
-    /// The list that this text is, shared with every cluster that has the same.
+    /// Parses `status.apiEnablements` into a list that is shared by all clusters with the same JSON.
     fn apis(&self, text: &str) -> Result<Arc<Apis>, serde_json::Error> {
         let mut hasher = DefaultHasher::new();
         text.hash(&mut hasher);
@@ -408,14 +408,14 @@ impl Fleet {
             .collect::<Apis>();
         let apis = Arc::new(apis);
         let mut known = self.apis.lock();
-        // Lists that no cluster has any more.
+        // Drop the lists that no cluster uses.
         known.retain(|_, apis| Arc::strong_count(apis) > 1);
         known.insert(hash, Arc::clone(&apis));
         Ok(apis)
     }
 }
 
-/// The parts of a Cluster's JSON that are parsed: managedFields, for one, are not.
+/// The parts of a Cluster's JSON that the cache parses. The rest, such as `managedFields`, is skipped.
 #[derive(Deserialize)]
 struct Slim<'a> {
     metadata: SlimMetadata,
@@ -450,7 +450,7 @@ mod tests {
 
     use super::*;
 
-    /// It is kept from one question to the next, and never longer than it is true.
+    /// The list is cached between calls, and every change invalidates it.
     #[test]
     fn the_list_of_clusters_is_that_of_now() {
         let fleet = Fleet::default();

@@ -1,4 +1,4 @@
-//! Caches of stored objects that several controllers and the admission share.
+//! Caches of stored objects that are shared by several controllers and by admission.
 
 pub mod fleet;
 pub mod readiness;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-/// What the Ready condition says.
+/// The status of a cluster's Ready condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Ready {
-    /// There is no such condition: no status was ever posted.
+    /// The cluster has no Ready condition, because no status has been posted yet.
     Never,
     True,
     False,
@@ -13,7 +13,7 @@ pub enum Ready {
 }
 
 impl Ready {
-    /// The status of a condition as it stands on the wire; anything that is neither True nor False is Unknown.
+    /// Parses a condition's status. Any value other than `True` or `False` is `Unknown`.
     pub fn from_status(status: &str) -> Self {
         match status {
             "True" => Self::True,
@@ -32,16 +32,16 @@ impl Ready {
     }
 }
 
-/// Who is asked whether a cluster lives.
+/// A cluster's sync mode, which determines how its health is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Its agent speaks for it: silence counts.
+    /// An agent sends heartbeats, and the cluster becomes Unknown when they stop.
     Pull,
-    /// The control plane would probe it: nobody renews a lease for it, so silence says nothing.
+    /// The control plane probes the cluster. No Lease is renewed, so heartbeat age does not apply.
     Push,
 }
 
-/// What the ledger is told of a cluster.
+/// The state of a cluster that the heartbeat tracker needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Standing {
     pub uid: Arc<str>,

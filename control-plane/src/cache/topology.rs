@@ -1,5 +1,5 @@
-//! What the nodes of each cluster are like, for placement: the cells that its agent reports, and the pools of a hosted
-//! cluster that have no nodes yet.
+//! Keeps each cluster's node topology in the Cluster cache. It combines the cells (groups of equivalent nodes) that the agent
+//! reports with the node pools of a hosted cluster that are scaled to zero.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::fleet::Fleet;
 
-/// Pods that a node takes where nobody says how many: the kubelet's own limit.
+/// The number of pods that a future node is assumed to hold: the kubelet's default `maxPods`.
 const PODS_OF_A_NODE: u64 = 110;
 
 fn reported() -> Resource {
@@ -24,8 +24,8 @@ fn hosted() -> Resource {
     Resource::new("hosted.evenkeel.io", "hostedclusters")
 }
 
-/// Keeps the fleet's topologies as the store has them, until `stop`. Returns when what is there has been read: what is
-/// placed before that would not know the nodes.
+/// Keeps the cached topologies in sync with the store until the runtime stops. Returns once the existing objects are loaded,
+/// so that no workload is scheduled without its clusters' topologies.
 pub async fn start(runtime: &Runtime, fleet: &Arc<Fleet>) {
     for resource in [reported(), hosted()] {
         let topologies = Topologies {
@@ -46,7 +46,7 @@ struct Topologies {
 }
 
 impl Topologies {
-    /// Takes over what the store says of a cluster now.
+    /// Rebuilds a cluster's topology from the store.
     fn look(&self, name: &str) {
         let read = |resource| self.store.get(&Key::new(resource, None, name));
         let spec = read(reported()).and_then(|object| spec_of(&object));
@@ -56,7 +56,7 @@ impl Topologies {
     }
 }
 
-/// `None` for one that cannot be read: validation keeps such objects out.
+/// Returns the spec of a ClusterTopology, or `None` if it cannot be decoded, which validation prevents.
 fn spec_of(object: &Object) -> Option<ClusterTopologySpec> {
     #[derive(Deserialize)]
     struct Slim {
@@ -66,7 +66,7 @@ fn spec_of(object: &Object) -> Option<ClusterTopologySpec> {
     Some(slim.spec)
 }
 
-/// The pools of a hosted cluster, as its cloud shows them.
+/// Returns the node pools of a HostedCluster, as last read from its cloud.
 fn pools_of(object: &Object) -> Vec<cells::Cell> {
     let Ok(hosted) = serde_json::from_slice::<Value>(&object.json) else {
         return Vec::new();
@@ -80,10 +80,10 @@ fn pools_of(object: &Object) -> Vec<cells::Cell> {
     cells(provider, &status["upstreamSpec"], &zones)
 }
 
-/// What is reported, and a cell for each zone of each pool that has no nodes and would get some for pods.
+/// Returns the reported topology plus one cell per zone of every empty node pool that can scale up.
 fn join(spec: &ClusterTopologySpec, pools: &[cells::Cell]) -> Topology {
     let mut topology = Topology::of(spec);
-    // Nodes are of a pool if they look like its nodes in all that is reported of them.
+    // Nodes belong to a pool if they match the pool's labels on every key that the agent reports.
     let has_nodes = |pool: &cells::Cell| {
         let looks = |cell: &evenkeel_shared::topology::Cell| {
             let mut labels = pool.labels.iter();

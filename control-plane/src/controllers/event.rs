@@ -1,4 +1,4 @@
-//! Events about objects of ours: one per object and key, counted up when it happens again.
+//! Records Events. There is one Event per object and key, and a repetition increments its count.
 
 use std::sync::Arc;
 
@@ -8,29 +8,29 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
 
-/// Events about cluster-scoped objects live here, as in Kubernetes.
+/// The namespace of Events about cluster-scoped objects, as in Kubernetes.
 pub const NAMESPACE: &str = "default";
 
-/// Something worth telling of an object.
+/// An Event to record about an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note<'a> {
     pub api_version: &'a str,
     pub kind: &'a str,
     pub name: &'a str,
     pub uid: &'a str,
-    /// Who tells.
+    /// The reporting component.
     pub component: &'a str,
-    /// In CamelCase.
+    /// The reason, in CamelCase.
     pub reason: &'a str,
     pub message: &'a str,
-    /// `Warning`, or else `Normal`.
+    /// Whether the type is `Warning` rather than `Normal`.
     pub warning: bool,
-    /// Beside the uid: what makes it the same as one before.
+    /// The deduplication key. Records with the same `uid` and `key` update the same Event.
     pub key: &'a str,
 }
 
 impl Note<'_> {
-    /// The name of its Event, the same for each repetition.
+    /// Returns the Event's name, which is the same for every repetition.
     pub fn event_name(&self) -> String {
         let key = format!("{}/{}", self.uid, self.key);
         let hash = names::fnv1a_64(key.as_bytes());
@@ -41,7 +41,7 @@ impl Note<'_> {
         format!("{}.{hash:016x}", names::sanitized(self.name))
     }
 
-    /// The Event as it is to be, given the one that stands.
+    /// Returns a new Event, or `existing` with its count incremented.
     pub fn event(&self, standing: Option<&Value>, now: Timestamp) -> Value {
         let now = Time(condition::whole_second(now));
         let type_ = if self.warning { "Warning" } else { "Normal" };
@@ -74,7 +74,7 @@ impl Note<'_> {
         })
     }
 
-    /// Writes the Event, or counts up the one that stands.
+    /// Creates the Event for a cluster-scoped object, or increments the count of the existing one.
     pub async fn write(
         &self,
         client: &Client,
@@ -84,7 +84,7 @@ impl Note<'_> {
         self.write_in(client, events, None, now).await
     }
 
-    /// The same for an object that may be in a namespace: its Events are there too.
+    /// Does the same as [`write`](Self::write) for an object that may be namespaced. The Event goes into the object's namespace.
     pub async fn write_in(
         &self,
         client: &Client,

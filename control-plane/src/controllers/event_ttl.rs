@@ -1,4 +1,4 @@
-//! Events are forgotten after an hour, as in Kubernetes.
+//! Deletes Events an hour after their last occurrence, like kube-apiserver's default `--event-ttl`.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,7 +16,7 @@ use crate::clock;
 
 const LIFE: SignedDuration = SignedDuration::from_hours(1);
 const PERIOD: Duration = Duration::from_mins(5);
-/// Deletions that are under way at a time.
+/// The maximum number of concurrent deletions.
 const CONCURRENCY: usize = 32;
 
 /// Deletes expired events periodically.
@@ -51,13 +51,13 @@ impl evenkeel_runtime::Controller for Controller {
         let deletions = listing.objects.into_iter().map(|object| {
             async move {
                 let (namespace, name) = (object.key.namespace(), object.key.name());
-                // One that was counted up in the meantime stays.
+                // The precondition spares an Event that has recurred in the meantime.
                 let same = Preconditions {
                     resource_version: Some(object.revision.to_string()),
                     ..Preconditions::default()
                 };
                 if let Err(failure) = client.delete(events, namespace, name, &same).await {
-                    tracing::debug!(event = ?object.key, error = %failure.message, "an old event stays");
+                    tracing::debug!(event = ?object.key, error = %failure.message, "failed to delete expired event");
                 }
             }
         });
@@ -67,7 +67,7 @@ impl evenkeel_runtime::Controller for Controller {
     }
 }
 
-/// When what an event tells of happened last.
+/// Returns the time of an Event's last occurrence.
 fn last_seen(json: &[u8]) -> Option<Timestamp> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]

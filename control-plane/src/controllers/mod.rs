@@ -1,4 +1,4 @@
-//! The controllers, one folder each. Only the leader runs them.
+//! The controllers. Only the leader runs them, apart from the heartbeat relay and the serving of PlacementDecisions.
 
 pub mod cluster;
 pub mod cluster_health;

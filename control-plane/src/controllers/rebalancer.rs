@@ -1,4 +1,4 @@
-//! Somebody asks for workloads to be placed from scratch: their bindings are told so, once, and it is written down how that went.
+//! The WorkloadRebalancer controller: triggers one rescheduling of each listed workload's binding and records the result.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -21,12 +21,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use crate::clock;
 
-/// Requests that are seen to at a time.
+/// The number of WorkloadRebalancers that are reconciled concurrently.
 const CONCURRENCY: usize = 4;
-/// Why a workload is not placed from scratch: it is not placed at all. The word is the reference's.
+/// The failure reason for a workload that has no binding. Karmada uses the same reason.
 const NO_BINDING: &str = "ReferencedBindingNotFound";
 
-/// Carries requests out.
+/// Reconciles WorkloadRebalancers.
 pub struct Controller {
     store: Store,
     client: Client,
@@ -35,7 +35,7 @@ pub struct Controller {
     cluster_bindings: Arc<Kind>,
 }
 
-/// The workloads that still have to be seen to: those of the spec of which nothing is written down.
+/// Returns the workloads in the spec that have no result in the status yet.
 fn left(request: &WorkloadRebalancer) -> Vec<&RebalancedWorkload> {
     let status = request.status.as_ref();
     let seen = status.map_or(&[][..], |status| status.observed_workloads.as_slice());
@@ -46,7 +46,7 @@ fn left(request: &WorkloadRebalancer) -> Vec<&RebalancedWorkload> {
     request.spec.workloads.iter().filter(is_new).collect()
 }
 
-/// What is written down once all are seen to. What was asked for stays written down when it leaves the spec.
+/// Returns the status after all workloads are processed. A successful result is kept even if its workload leaves the spec.
 fn settled(
     request: &WorkloadRebalancer,
     found: Vec<ObservedWorkload>,
@@ -82,7 +82,7 @@ fn settled(
     }
 }
 
-/// How long a request that is done still stays; `None`: for ever.
+/// Returns the time until a finished WorkloadRebalancer is deleted, or `None` if it is unfinished or has no TTL.
 fn stays(request: &WorkloadRebalancer, now: Timestamp) -> Option<Duration> {
     let finished = request.status.as_ref()?.finish_time.as_ref()?.0;
     let life = request.spec.ttl_seconds_after_finished?;
@@ -110,12 +110,12 @@ impl evenkeel_runtime::Controller for Controller {
         match self.see_to(&key).await {
             Ok(None) => ReconcileResult::Done,
             Ok(Some(after)) => ReconcileResult::RequeueAfter(after),
-            // Somebody else was faster, and marked it again.
+            // Another writer changed the object first, so retry with its new version.
             Err(failure) if failure.reason == "Conflict" => {
                 ReconcileResult::RequeueAfter(Duration::from_millis(50))
             }
             Err(failure) => {
-                tracing::warn!(request = key.name(), error = %failure.message, "cannot rebalance");
+                tracing::warn!(request = key.name(), error = %failure.message, "failed to reconcile WorkloadRebalancer");
                 ReconcileResult::Failed
             }
         }
@@ -124,7 +124,7 @@ impl evenkeel_runtime::Controller for Controller {
 
 impl Controller {
     /// # Errors
-    /// The name of a kind that is not served.
+    /// Returns the name of the first kind that is not served.
     pub fn new(store: Store, client: Client, table: &Table) -> Result<Self, &'static str> {
         let find =
             |group: &str, kind: &'static str| table.find_kind(group, kind).cloned().ok_or(kind);
@@ -176,7 +176,7 @@ impl Controller {
             self.client
                 .update_status(&self.requests, None, body)
                 .await?;
-            // Its own change marks it again.
+            // The watch event of this write enqueues the object again.
             return Ok(None);
         }
         match stays(&request, now) {
@@ -194,8 +194,8 @@ impl Controller {
         }
     }
 
-    /// Tells a binding that a decision from scratch is wanted; whether there is such a binding. One that was told so later than the
-    /// request was made has had it.
+    /// Sets a binding's `rescheduleTriggeredAt` to the request's creation time, unless it is already that late. Returns whether
+    /// the binding exists.
     async fn ask(
         &self,
         request: &WorkloadRebalancer,

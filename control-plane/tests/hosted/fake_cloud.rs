@@ -1,4 +1,4 @@
-//! Clouds that do as they are told: they hang, throttle, refuse a key, lose an answer, and are edited behind the loop's back.
+//! Fake clouds that can hang, throttle, reject a key, lose a response, and be edited out of band.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -22,7 +22,7 @@ use tokio::time::Instant;
 /// How long an operation takes.
 const TAKES: Duration = Duration::from_secs(40);
 
-/// What a whole cloud does to whoever asks.
+/// How a provider responds to every call.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Mood {
     #[default]
@@ -31,7 +31,7 @@ pub enum Mood {
     Throttles(Option<Duration>),
 }
 
-/// An operation that a cloud took.
+/// An operation that a cloud has accepted.
 #[derive(Clone, Debug)]
 pub struct Taken {
     pub cluster: String,
@@ -56,13 +56,13 @@ pub struct World {
     pub taken: Vec<Taken>,
     pub calls: Vec<Call>,
     pub moods: HashMap<Provider, Mood>,
-    /// The one key that is accepted; `None`: any, and none.
+    /// The only key that is accepted. With `None`, any key or no key is accepted.
     pub key: Option<String>,
-    /// What the next request that changes something is answered with.
+    /// The error that the next mutating request returns.
     pub refusal: Option<CloudError>,
-    /// The way into every cluster.
+    /// The credentials that the cloud issues for every cluster.
     pub access: Option<Access>,
-    /// Requests until the process dies: before the request is taken, or after it and before its answer.
+    /// The steps until the simulated crash. Each request has two: before the cloud accepts it, and before its response arrives.
     pub lives: Option<usize>,
 }
 
@@ -73,7 +73,7 @@ pub fn error(class: Class, code: &str) -> CloudError {
     CloudError {
         class,
         code: code.into(),
-        message: "the cloud's own words".into(),
+        message: "message from the cloud".into(),
         retry_after: None,
     }
 }
@@ -102,7 +102,7 @@ fn never<T: Send + 'static>() -> BoxFuture<'static, T> {
 }
 
 impl World {
-    /// One step of the process; false: it is dead.
+    /// Consumes one step. Returns false once the process has crashed.
     fn lives(&mut self) -> bool {
         match &mut self.lives {
             None => true,
@@ -114,7 +114,7 @@ impl World {
         }
     }
 
-    /// What has run long enough has its effect.
+    /// Applies the operations that have run for long enough.
     fn settle(&mut self) {
         let mut taken = std::mem::take(&mut self.taken);
         for taken in &mut taken {
@@ -157,7 +157,7 @@ impl World {
 }
 
 impl One {
-    /// Takes note of a request; `None`: it never comes back.
+    /// Records and handles a request. `None` means that it never returns.
     fn ask<T>(
         &self,
         what: &'static str,

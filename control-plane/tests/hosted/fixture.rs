@@ -1,4 +1,4 @@
-//! A control plane's API and the controller of hosted clusters, over a store in memory, in paused time.
+//! An API server and the HostedCluster controller on an in-memory store, for tests in paused time.
 
 use std::{sync::Arc, time::Duration};
 
@@ -119,7 +119,7 @@ impl House {
         self.running = Some((stop, task));
     }
 
-    /// The process is gone at once, wherever it is.
+    /// Simulates a crash by aborting the task that runs the controller.
     pub async fn kill(&mut self) {
         if let Some((_, task)) = self.running.take() {
             task.abort();
@@ -135,7 +135,7 @@ impl House {
         created.unwrap_or_else(|failure| panic!("{}", failure.message));
     }
 
-    /// A HostedCluster in EKS, with these fields in its config.
+    /// Creates a HostedCluster for EKS with these fields in its config.
     pub async fn eks(&self, name: &str, config: &Value) {
         let mut whole = json!({"displayName": name, "region": "eu-west-1", "imported": false});
         for (field, value) in config.as_object().expect("fields") {
@@ -179,7 +179,7 @@ impl House {
         deleted.unwrap_or_else(|failure| panic!("{}", failure.message));
     }
 
-    /// Waits, in paused time, until the object is so; no longer than that.
+    /// Waits until the object satisfies the predicate, and panics if that takes longer than `within`.
     pub async fn until(&self, name: &str, within: Duration, is: impl Fn(&Value) -> bool) -> Value {
         let deadline = Instant::now() + within;
         loop {
@@ -187,7 +187,7 @@ impl House {
             if is(&object) {
                 return object;
             }
-            assert!(Instant::now() < deadline, "{name} is not so: {object:#}");
+            assert!(Instant::now() < deadline, "timed out on {name}: {object:#}");
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     }
@@ -202,14 +202,14 @@ impl House {
         told.collect()
     }
 
-    /// All metrics, as they are scraped.
+    /// Returns all metrics in the text exposition format.
     pub fn metrics(&self) -> String {
         let mut text = String::new();
         prometheus_client::encoding::text::encode(&mut text, &self.metrics).expect("text");
         text
     }
 
-    /// The value of a metric's line.
+    /// Returns the value of the series whose line starts with `line`.
     pub fn metric(&self, line: &str) -> Option<f64> {
         let text = self.metrics();
         let mut lines = text.lines();
@@ -217,7 +217,7 @@ impl House {
     }
 }
 
-/// The status of a condition.
+/// Returns the status of a condition.
 pub fn condition<'a>(object: &'a Value, type_: &str) -> &'a str {
     let conditions = object["status"]["conditions"].as_array();
     let mut conditions = conditions.into_iter().flatten();

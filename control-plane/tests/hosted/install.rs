@@ -1,4 +1,4 @@
-//! The agent is brought into a hosted cluster: a real API server behind TLS, that knows one bearer token.
+//! Tests the installation of the agent. The hosted cluster is a real API server behind TLS that accepts one bearer token.
 
 use std::{sync::Arc, time::Duration};
 
@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use super::fixture::{House, condition};
 use crate::hosted::is_active;
 
-const TOKEN: &str = "marked-way-in";
+const TOKEN: &str = "marked-cluster-token";
 const SOON: Duration = Duration::from_secs(20);
 
 struct OneToken;
@@ -39,7 +39,7 @@ impl Authenticator for OneToken {
     }
 }
 
-/// Who is somebody may do everything.
+/// Allows the authenticated administrator to do everything.
 impl Authorizer for OneToken {
     fn authorize(&self, user: &UserInfo, _: &Attributes) -> Decision {
         if user.is_in(MASTERS) {
@@ -61,7 +61,7 @@ fn admin() -> UserInfo {
 fn wall() -> Timestamp {
     #[expect(
         clippy::disallowed_methods,
-        reason = "certificates are judged by the wall clock"
+        reason = "certificates are validated against the wall clock"
     )]
     Timestamp::now()
 }
@@ -73,7 +73,7 @@ fn pki(dir: &tempfile::TempDir, bind: std::net::SocketAddr) -> Pki {
         advertise: Vec::new(),
         operator: None,
     };
-    Pki::open(&options, wall()).expect("an authority")
+    Pki::open(&options, wall()).expect("a CA")
 }
 
 fn reason(object: &Value) -> &str {
@@ -131,7 +131,7 @@ async fn an_agent_is_brought_and_its_token_goes_when_it_has_joined_until_its_clu
     assert_eq!(
         reason(&house.get("one").await.expect("it")),
         "",
-        "nobody asked"
+        "not requested"
     );
 
     house
@@ -171,7 +171,7 @@ async fn an_agent_is_brought_and_its_token_goes_when_it_has_joined_until_its_clu
     let first = brought().await;
     assert!(first.is_string(), "{first}");
 
-    // It joins: its Cluster has the id that was seen.
+    // The agent joins: its Cluster has the ID that the installer recorded.
     let cluster = json!({"metadata": {"name": "one"}, "spec": {"id": id, "syncMode": "Pull"}});
     house
         .create("cluster.karmada.io", "Cluster", None, cluster)
@@ -183,7 +183,7 @@ async fn an_agent_is_brought_and_its_token_goes_when_it_has_joined_until_its_clu
         .await;
     assert!(tokens().await.is_empty(), "{object:#}");
 
-    // Somebody deletes the Cluster: the agent gets another token, which it takes by itself.
+    // After the Cluster is deleted, the installer delivers a new token, which the agent picks up.
     let (clusters, any) = (
         house.kind("cluster.karmada.io", "Cluster"),
         Preconditions::default(),
@@ -200,7 +200,7 @@ async fn an_agent_is_brought_and_its_token_goes_when_it_has_joined_until_its_clu
     assert!(second.is_string() && second != first, "{second}");
 
     let told = format!("{object}{:?}", house.events().await);
-    assert!(!told.contains(TOKEN), "nothing of the way in is told");
+    assert!(!told.contains(TOKEN), "the cluster's token leaked");
     house.kill().await;
     stop.cancel();
     let served = serving.await.expect("it ends");

@@ -1,4 +1,4 @@
-//! Many clusters: even over the interval, and a cloud that hangs makes nobody else wait.
+//! Load tests: refreshes are spread evenly over the interval, and a cloud that hangs does not delay the others.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -11,7 +11,7 @@ use super::{
     fixture::{House, INTERVAL},
 };
 
-/// Puts `count` imported clusters of EKS and as many of GKE into both the clouds and the API.
+/// Adds `count` imported EKS clusters and as many GKE clusters to both the fake clouds and the API server.
 async fn fill(house: &House, count: usize) {
     for i in 0..count {
         let (eks, gke) = (format!("eks-{i}"), format!("gke-{i}"));
@@ -45,7 +45,7 @@ async fn fill(house: &House, count: usize) {
     }
 }
 
-/// The longest time between two readings of one cluster of a provider since `since`, and until now.
+/// Returns the longest time that any cluster of a provider has gone without a refresh since `since`.
 fn longest_gap(house: &House, provider: Provider, since: Instant) -> Duration {
     let world = house.sky.0.lock();
     let mut last = HashMap::<&str, Instant>::new();
@@ -67,7 +67,7 @@ async fn two_thousand_are_read_evenly() {
     let mut house = House::new().await;
     fill(&house, 1_000).await;
     house.start();
-    // All are new, and are read as fast as the accounts allow; from then on each has its slot.
+    // New clusters are read as fast as the rate limits allow. After that, each is read in its slot.
     tokio::time::sleep(2 * INTERVAL).await;
     let since = Instant::now();
     let writes = house.store.revision().0;
@@ -98,7 +98,7 @@ async fn two_thousand_are_read_evenly() {
     );
 }
 
-/// EKS hangs for ten minutes, then throttles for ten: GKE's clusters are read as before.
+/// EKS hangs for ten minutes and then throttles for ten. GKE clusters must be refreshed on schedule throughout.
 #[tokio::test(start_paused = true)]
 async fn a_cloud_that_hangs_leaves_the_others_alone() {
     let mut house = House::new().await;
@@ -116,12 +116,12 @@ async fn a_cloud_that_hangs_leaves_the_others_alone() {
     }
     let longest = gaps.iter().max().copied().unwrap_or_default();
     assert!(longest <= INTERVAL + Duration::from_secs(1), "{gaps:?}");
-    // And EKS's come back.
+    // The EKS clusters recover.
     let gap = longest_gap(
         &house,
         Provider::Eks,
         Instant::now() - INTERVAL - Duration::from_secs(30),
     );
     assert!(gap <= INTERVAL + Duration::from_secs(30), "{gap:?}");
-    println!("longest time between two readings of a GKE cluster: {gaps:?}");
+    println!("longest time between two refreshes of a GKE cluster: {gaps:?}");
 }

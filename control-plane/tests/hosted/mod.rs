@@ -1,4 +1,4 @@
-//! The controller of hosted clusters over clouds that do as they are told, in paused time.
+//! Tests the HostedCluster controller against fake clouds, in paused time.
 
 mod fake_cloud;
 mod fixture;
@@ -44,7 +44,7 @@ async fn from_creation_to_deletion() {
         "filled in from the cloud"
     );
 
-    // An edit here is pushed at once; one in the console is adopted at the next refresh.
+    // An edit of the spec is pushed at once. An edit in the cloud's console is adopted at the next refresh.
     let edited = Instant::now();
     let edit = json!({"spec": {"eksConfig": {"supportType": "EXTENDED"}}});
     house.patch("one", &edit).await;
@@ -128,7 +128,7 @@ async fn a_cluster_at_rest_is_read_and_not_written() {
     let written = house.store.revision().0 - revision.0;
     assert!(
         (2..=4).contains(&written),
-        "{written} writes: the time of the refresh once in a quarter of an hour"
+        "{written} writes; lastRefreshTime should be written every 15 minutes"
     );
     let age = house.metric("evenkeel_hosted_oldest_refresh_age_seconds{provider=\"EKS\"}");
     assert!(
@@ -155,7 +155,7 @@ async fn a_refresh_that_is_asked_for_comes_at_once() {
             .await;
         assert_eq!(calls(&house, "one", "observe"), read + 1);
     }
-    // A label is nobody's business.
+    // A label change triggers no refresh.
     let read = calls(&house, "one", "observe");
     let label = json!({"metadata": {"labels": {"a": "b"}}});
     house.patch("one", &label).await;
@@ -163,7 +163,7 @@ async fn a_refresh_that_is_asked_for_comes_at_once() {
     assert_eq!(calls(&house, "one", "observe"), read);
 }
 
-/// rancher#25835, #29635, #24290: keys that were rotated or ended.
+/// Covers rotated and revoked keys (rancher#25835, #29635, #24290).
 #[tokio::test(start_paused = true)]
 async fn a_refused_credential_is_not_tried_again_until_its_secret_changes() {
     let mut house = House::new().await;
@@ -179,16 +179,16 @@ async fn a_refused_credential_is_not_tried_again_until_its_secret_changes() {
         "{message}"
     );
     let asked = || house.sky.0.lock().calls.len();
-    assert_eq!(asked(), 0, "there is no Secret to ask with");
+    assert_eq!(asked(), 0, "no call without a Secret");
 
     house.secret("aws", "bad").await;
     tokio::time::sleep(SOON).await;
     assert_eq!(asked(), 1);
     house.secret("other", "good").await;
     tokio::time::sleep(2 * INTERVAL).await;
-    assert_eq!(asked(), 3, "clouds need minutes to know a new one");
+    assert_eq!(asked(), 3, "a new key is retried twice");
     tokio::time::sleep(10 * INTERVAL).await;
-    assert_eq!(asked(), 3, "an hour later nobody has asked again");
+    assert_eq!(asked(), 3, "no further retry within an hour");
     assert!(invalid(&house.get("one").await.expect("it is there")));
 
     house.secret("aws", "good").await;
@@ -199,7 +199,7 @@ async fn a_refused_credential_is_not_tried_again_until_its_secret_changes() {
         .await;
     house.until("one", A_WHILE, is_active).await;
 
-    // Rotated while all is well: the new one is used at once.
+    // A key that is rotated while the cluster is healthy is used at once.
     house.sky.0.lock().key = Some("new".into());
     let before = asked();
     house.secret("aws", "new").await;
@@ -209,12 +209,12 @@ async fn a_refused_credential_is_not_tried_again_until_its_secret_changes() {
     let events = house.events().await;
     assert!(
         !format!("{events:?}").contains("bad"),
-        "nothing of a key is told"
+        "the key leaked into an event"
     );
 }
 
-/// The process dies at any request of any operation, before it is taken or before its answer is read: the next process
-/// brings it to its end, and the cloud has it once.
+/// The process crashes at each request of each operation, before the cloud accepts it or before the response is read. The next
+/// process must finish the operation, and the cloud must execute it exactly once.
 #[tokio::test(start_paused = true)]
 async fn a_crash_at_every_request() {
     let mut deaths = 0;
@@ -255,13 +255,13 @@ async fn a_crash_at_every_request() {
                 "update upgradePolicy",
                 "delete the cluster"
             ],
-            "dead after {lives}"
+            "crash at step {lives}"
         );
     }
-    assert!(deaths > 10, "only {deaths} deaths");
+    assert!(deaths > 10, "only {deaths} crashes");
 }
 
-/// eksctl#7875, #567, #2946, terraform-aws#44853: throttles.
+/// Covers throttling (eksctl#7875, #567, #2946, terraform-aws#44853).
 #[tokio::test(start_paused = true)]
 async fn a_cloud_that_throttles_is_left_alone_for_as_long_as_it_asks() {
     let mut house = House::new().await;

@@ -1,4 +1,4 @@
-//! Bad input: a clear condition with the field, and nothing changed in the cloud.
+//! Invalid input must produce a condition that names the field, and must change nothing in the cloud.
 
 use evenkeel_hosted::provider::Class;
 use serde_json::{Value, json};
@@ -9,7 +9,7 @@ use super::{
 };
 use crate::hosted::{A_WHILE, SOON, is_active};
 
-/// The message of a condition.
+/// Returns the message of a condition.
 fn message<'a>(object: &'a Value, type_: &str) -> &'a str {
     let conditions = object["status"]["conditions"].as_array();
     let mut conditions = conditions.into_iter().flatten();
@@ -19,7 +19,7 @@ fn message<'a>(object: &'a Value, type_: &str) -> &'a str {
     })
 }
 
-/// What each refusal leads to: a condition that names what is missing, and nothing changed in the cloud.
+/// Each rejection by the cloud produces a condition that names the cause, and the cluster is unchanged.
 #[tokio::test(start_paused = true)]
 async fn refusals_are_shown() {
     let forbidden = Class::Forbidden("eks:UpdateClusterConfig".into());
@@ -58,7 +58,7 @@ async fn refusals_are_shown() {
             "STANDARD",
             "{name}"
         );
-        // It stays wanted, and is tried again.
+        // The change stays in the spec and is retried.
         house.until("one", A_WHILE, is_active).await;
         assert_eq!(
             house.sky.0.lock().upstream["one"]["supportType"],
@@ -68,7 +68,7 @@ async fn refusals_are_shown() {
     }
 }
 
-/// What cannot be is told with its field, and nothing is sent.
+/// An impossible change is reported with its field, and no request is sent.
 #[tokio::test(start_paused = true)]
 async fn what_cannot_be_is_not_sent() {
     let upstream = json!({
@@ -78,7 +78,7 @@ async fn what_cannot_be_is_not_sent() {
     let groups = |groups: Value| json!({"nodeGroups": groups});
     let table = [
         (
-            "two minors and three behind is too much",
+            "an upgrade exceeds the version skew",
             json!({"kubernetesVersion": "1.31"}),
             json!({"kubernetesVersion": "1.34"}),
             "Drift",
@@ -99,7 +99,7 @@ async fn what_cannot_be_is_not_sent() {
             vec!["nodeGroups[a].version", "the control plane is at 1.31"],
         ),
         (
-            "the last group is taken away",
+            "the last group is removed",
             groups(json!([{"nodegroupName": "a", "desiredSize": 1}])),
             groups(json!([])),
             "Conflict",
@@ -144,7 +144,7 @@ async fn what_cannot_be_is_not_sent() {
     }
 }
 
-/// A name or a region that is wrong, and a key that is revoked, with what was a good one before.
+/// Covers a wrong cluster name or region, and a key that was valid and is then revoked.
 #[tokio::test(start_paused = true)]
 async fn what_the_cloud_does_not_know() {
     let mut house = House::new().await;
@@ -173,7 +173,7 @@ async fn what_the_cloud_does_not_know() {
         .await;
     assert_eq!(
         message(&object, "CredentialsValid"),
-        "spec.eksConfig.amazonCredentialSecret: InvalidKey: the cloud's own words"
+        "spec.eksConfig.amazonCredentialSecret: InvalidKey: message from the cloud"
     );
     assert_eq!(
         house.sky.0.lock().upstream["one"]["supportType"],
@@ -188,7 +188,7 @@ async fn what_the_cloud_does_not_know() {
     );
 }
 
-/// A credential that is refused, accepted, and refused again leaves no trace in what is shown.
+/// A credential that is rejected, accepted and rejected again never appears in the object, its events or the metrics.
 #[tokio::test(start_paused = true)]
 async fn a_marked_credential_is_nowhere() {
     const MARK: &str = "m4rked-cr3dential";
@@ -214,7 +214,7 @@ async fn a_marked_credential_is_nowhere() {
     for mark in [MARK, MARK_AS_BASE64] {
         assert!(!shown.contains(mark), "{shown}");
     }
-    // The search would find it where it is.
+    // As a control, the same search does find the marker in the Secret.
     let secrets = house.kind("", "Secret");
     let stored = house.client.get(&secrets, Some("clouds"), "aws").await;
     let stored = stored.unwrap_or_else(|failure| panic!("{}", failure.message));

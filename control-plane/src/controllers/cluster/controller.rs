@@ -1,4 +1,4 @@
-//! Does what is decided for clusters.
+//! The cluster controller: gathers each cluster's state and applies the actions that the planner returns.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -39,12 +39,12 @@ use crate::{
     controllers::registration::FleetView,
 };
 
-/// Clusters that are seen to at a time.
+/// The number of clusters that are reconciled concurrently.
 const CONCURRENCY: usize = 32;
-/// How often a cluster that is on its way out is looked at.
+/// The requeue delay for a terminating cluster, and after a write conflict.
 const ENDING: Duration = Duration::from_millis(500);
 
-/// The kinds that a cluster's comings and goings touch.
+/// The kinds that the controller reads or writes.
 #[derive(Clone)]
 pub struct Kinds {
     pub clusters: Arc<Kind>,
@@ -58,7 +58,7 @@ pub struct Kinds {
 }
 
 impl Kinds {
-    /// Out of a server's table; the name of the first one that is not there.
+    /// Looks up the kinds in the API server's table. The error is the name of the first kind that is not served.
     pub fn of(table: &Table) -> Result<Self, &'static str> {
         let find =
             |group: &str, kind: &'static str| table.find_kind(group, kind).cloned().ok_or(kind);
@@ -75,22 +75,22 @@ impl Kinds {
     }
 }
 
-/// Sees to clusters.
+/// Reconciles each Cluster's execution namespace, taints and finalizer.
 pub struct Controller {
     pub store: Store,
     pub client: Client,
     pub fleet: Arc<Fleet>,
     pub kinds: Kinds,
-    /// Work leaves clusters that are not Ready.
+    /// Whether `--failover` is on, which adds `NoExecute` taints to clusters that are not Ready.
     pub failover: bool,
     pub stopwatch: Stopwatch,
-    /// What enrolment knows of the fleet.
+    /// The registration index, in which removed clusters are recorded.
     pub joining: Arc<FleetView>,
-    /// Clusters that are on their way out, and when somebody asked for that.
+    /// The deletion timestamp of each terminating cluster.
     pub ending: Mutex<HashMap<Arc<str>, Timestamp>>,
-    /// Since when conditions are as they are.
+    /// How long each condition of each cluster has had its status.
     pub memory: Mutex<Memory>,
-    /// Policies of taints, by name.
+    /// The ClusterTaintPolicies, by name.
     pub policies: RwLock<BTreeMap<String, ClusterTaintPolicySpec>>,
 }
 
@@ -133,7 +133,7 @@ impl evenkeel_runtime::Controller for Controller {
             self.memory.lock().forget(&name);
             return self.gone(&name).await;
         };
-        // What the store has now, and not what the fleet was told last: writes are made against its revision.
+        // The cache may lag, so summarize the stored object: writes are conditional on its revision.
         let Ok(summary) = self.fleet.summarize(&object.json) else {
             return ReconcileResult::Done;
         };
@@ -149,13 +149,13 @@ impl evenkeel_runtime::Controller for Controller {
         let (asked, again) = self.asked(&name, &summary);
         let state = self.state(&name, &summary, asked);
         for step in decide(&state, clock::now()) {
-            tracing::debug!(cluster = %name, action = ?step.action, reason = step.reason, "cluster");
+            tracing::debug!(cluster = %name, action = ?step.action, reason = step.reason, "cluster action planned");
             if let Err(failure) = self.act(&object, &step.action).await {
-                // What it was decided upon has changed, or is not there any more: the change itself marks it.
+                // An object that the plan relied on has changed or is gone, so plan again shortly.
                 if matches!(failure.code.as_u16(), 404 | 409) {
                     return ReconcileResult::RequeueAfter(ENDING);
                 }
-                tracing::warn!(cluster = %name, action = ?step.action, error = %failure.message, "cannot see to a cluster");
+                tracing::warn!(cluster = %name, action = ?step.action, error = %failure.message, "failed to reconcile cluster");
                 return ReconcileResult::Failed;
             }
         }
@@ -175,13 +175,13 @@ impl Controller {
                 self.policies.write().insert(name.to_owned(), policy.spec);
             }
             Err(error) => {
-                tracing::warn!(policy = name, %error, "a policy of taints cannot be read and asks for nothing");
+                tracing::warn!(policy = name, %error, "failed to decode ClusterTaintPolicy, ignoring it");
                 self.policies.write().remove(name);
             }
         }
     }
 
-    /// What policies ask for of a cluster, and when to look again at what is not steady yet.
+    /// Returns the taint changes that policies request for a cluster, and the time until its next condition becomes stable.
     fn asked(&self, name: &str, summary: &Summary) -> (Asked, Option<Duration>) {
         let policies = self.policies.read();
         if policies.is_empty() {
@@ -195,8 +195,8 @@ impl Controller {
         )
     }
 
-    /// Of a cluster that was on its way out, somebody else has taken our finalizer off: its identity ends all the same. Others are
-    /// missing where the store was lost, and restored from an older state: their agents may come back.
+    /// Handles a missing Cluster. If it was terminating, another client removed the finalizer, and its credentials
+    /// are still revoked. Any other Cluster was lost in a restore from an older backup, so its agent may register again.
     async fn gone(&self, name: &str) -> ReconcileResult {
         let Some(asked) = self.ending.lock().get(name).copied() else {
             return ReconcileResult::Done;
@@ -204,16 +204,16 @@ impl Controller {
         match self.forget(name, asked).await {
             Ok(()) => ReconcileResult::Done,
             Err(error) => {
-                tracing::warn!(cluster = name, %error, "the removal of a cluster is not kept yet");
+                tracing::warn!(cluster = name, %error, "failed to record cluster removal, retrying");
                 ReconcileResult::Failed
             }
         }
     }
 
-    /// Ends what was given out for a cluster.
+    /// Records the removal of a cluster, which revokes the certificates and tokens that were issued for it.
     async fn forget(&self, name: &str, asked: Timestamp) -> Result<(), CommitError> {
         let (removals, leader) = (self.joining.removals(), self.client.leader());
-        // Certificates have whole seconds, and one that was issued earlier in this second has to end too.
+        // Certificate times are whole seconds, and a certificate from earlier in this second must be revoked too.
         let done = clock::now() + Duration::from_secs(1);
         removals.remember(leader, name, asked, done).await?;
         self.ending.lock().remove(name);
@@ -280,7 +280,7 @@ impl Controller {
             .collect()
     }
 
-    /// Whether a binding's decision still names the cluster.
+    /// Returns whether any binding still lists the cluster in `spec.clusters`.
     fn is_bound(&self, name: &str) -> bool {
         [&self.kinds.bindings, &self.kinds.cluster_bindings]
             .iter()
@@ -314,7 +314,7 @@ impl Controller {
     }
 
     fn objects(&self, scope: &Scope) -> Vec<Arc<Object>> {
-        // A list of now cannot be too old.
+        // A list at the current revision cannot fail as expired.
         self.store
             .list(scope, &ListQuery::default(), &|_| true)
             .map(|listing| listing.objects)
@@ -373,7 +373,7 @@ impl Controller {
                     .await?;
             }
             Action::Release => {
-                // First, so that there is no moment in which its agent could make it anew.
+                // Record the removal first, so that the agent never has a chance to recreate the Cluster.
                 let asked = self.ending.lock().get(name).copied();
                 self.forget(name, asked.unwrap_or_else(clock::now))
                     .await
@@ -381,7 +381,7 @@ impl Controller {
                 let kind = &self.kinds.clusters;
                 self.release(kind, None, name, well_known::CLUSTER_FINALIZER)
                     .await?;
-                tracing::info!(cluster = name, "a cluster is gone");
+                tracing::info!(cluster = name, "cluster removed");
             }
         }
         Ok(())
@@ -415,7 +415,7 @@ impl Controller {
         Ok(())
     }
 
-    /// Takes a finalizer off an object.
+    /// Removes a finalizer from an object.
     async fn release(
         &self,
         kind: &Arc<Kind>,

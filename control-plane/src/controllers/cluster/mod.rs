@@ -1,9 +1,9 @@
-//! What comes and goes with a cluster: its namespace for Works, its taints, its finalizer; and its end.
+//! The cluster lifecycle: each Cluster's execution namespace (which holds its Works), taints, finalizer and deletion.
 //!
-//! - [`plan`]: what has to be done for one cluster (pure)
-//! - [`controller`]: does it
-//! - [`taints`]: taints that policies ask for by conditions (pure)
-//! - [`system_namespaces`]: the namespaces that everything else counts on
+//! - [`plan`] computes the actions for one cluster, without I/O.
+//! - [`controller`] applies them.
+//! - [`taints`] evaluates ClusterTaintPolicies, without I/O.
+//! - [`system_namespaces`] creates the namespaces that the control plane needs.
 
 pub mod controller;
 pub mod plan;

@@ -1,4 +1,4 @@
-//! What has to be done for one cluster.
+//! Plans the reconcile of one Cluster, without I/O.
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Taint;
@@ -6,85 +6,85 @@ use k8s_openapi::api::core::v1::Taint;
 use super::taints::{self, Asked};
 use crate::{cache::readiness::Ready, controllers::cluster_health::conditions};
 
-/// The namespace of a cluster's Works, as it stands.
+/// The state of a cluster's execution namespace, which holds its Works.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NamespaceState {
     Absent,
-    /// It lacks the label that says whose it is.
+    /// The namespace lacks the label that marks it as managed by the control plane.
     Unlabelled,
     Active,
     Terminating,
 }
 
-/// A Work in that namespace.
+/// A Work in the execution namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkState {
     pub name: String,
-    /// Its agent has not yet said that the member is rid of it.
+    /// Whether the Work has the execution finalizer, which the agent removes after it has cleaned up the member.
     pub held: bool,
 }
 
-/// Everything that a decision about one cluster looks at.
+/// The input of the planner for one cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub struct State {
-    /// Work leaves clusters that are not Ready.
+    /// Whether `--failover` is on, which adds `NoExecute` taints to clusters that are not Ready.
     pub failover: bool,
     pub ready: Ready,
     pub terminating: bool,
-    /// It holds our finalizer.
+    /// Whether the Cluster has the control plane's finalizer.
     pub held: bool,
     pub taints: Vec<Taint>,
-    /// What policies ask for of its taints.
+    /// The taint changes that ClusterTaintPolicies request.
     pub asked: Asked,
     pub namespace: NamespaceState,
-    /// Looked at only when the cluster is terminating.
+    /// The cluster's Works. Set only while the cluster is terminating.
     pub works: Vec<WorkState>,
-    /// Bindings still name it. Looked at only when it is terminating.
+    /// Whether a binding still lists the cluster. Set only while the cluster is terminating.
     pub bound: bool,
-    /// What is left of it beside its namespace: its lease, its secrets. Looked at only when it is terminating.
+    /// The cluster's remaining Lease and Secrets. Set only while the cluster is terminating.
     pub left: Vec<Left>,
 }
 
-/// Something that belongs to a cluster and lies elsewhere.
+/// An object that belongs to a cluster but is outside its execution namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Left {
     Lease,
     Secret(String),
 }
 
-/// One write.
+/// One write to the API server.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
     CreateNamespace,
     LabelNamespace,
     DeleteNamespace,
-    /// New taints, where they change, and our finalizer added.
+    /// Adds the finalizer to the Cluster, and replaces its taints if `taints` is set.
     Update {
         taints: Option<Vec<Taint>>,
     },
-    /// Takes the agent's finalizer from a Work.
+    /// Removes the execution finalizer from the named Work.
     ReleaseWork(String),
     Delete(Left),
-    /// Takes our finalizer from the cluster: it is gone then.
+    /// Removes the finalizer from the Cluster, which completes its deletion.
     Release,
 }
 
-/// An action and why it is taken.
+/// An action and the reason for it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Step {
     pub action: Action,
     pub reason: &'static str,
 }
 
-/// What has to be done now. While a cluster is on its way out, it is asked again from time to time until it is gone.
+/// Returns the actions that a cluster needs now. A terminating cluster is planned again periodically until it is gone.
 ///
-/// A cluster that lives has its namespace, the taints of its condition, and the finalizer. One that is being deleted:
+/// A live cluster gets its execution namespace, the taints that its conditions imply, and the finalizer. On deletion:
 ///
-/// 1. its namespace is deleted, and its Works with it; the agent of a cluster that is Ready, or this program in push mode,
-///    removes the copies first and takes the finalizer off each Work;
-/// 2. where the cluster is not Ready nobody does, so the finalizers are taken off here, and the copies stay behind. An
-///    agent that dies half-way makes the cluster Unknown soon, so this is bounded in time;
-/// 3. when the namespace is gone and no binding names the cluster, its lease and secrets go, and then the finalizer.
+/// 1. The execution namespace is deleted with its Works. If the cluster is Ready, its agent (or the control plane in push mode)
+///    deletes the member objects and then removes each Work's finalizer.
+/// 2. If the cluster is not Ready, this controller removes those finalizers and the member objects are orphaned. If an agent
+///    dies halfway, its cluster soon becomes Unknown, so deletion takes bounded time.
+/// 3. Once the namespace is gone and no binding lists the cluster, its Lease and Secrets are deleted, and then its finalizer.
 pub fn decide(state: &State, now: Timestamp) -> Vec<Step> {
     if state.terminating {
         return ending(state);
@@ -93,11 +93,11 @@ pub fn decide(state: &State, now: Timestamp) -> Vec<Step> {
     match state.namespace {
         NamespaceState::Absent => steps.push(step(
             Action::CreateNamespace,
-            "a cluster has a namespace for its Works",
+            "the execution namespace is missing",
         )),
         NamespaceState::Unlabelled => steps.push(step(
             Action::LabelNamespace,
-            "the namespace is part of the system",
+            "the namespace lacks the system label",
         )),
         NamespaceState::Active | NamespaceState::Terminating => {}
     }
@@ -108,19 +108,19 @@ pub fn decide(state: &State, now: Timestamp) -> Vec<Step> {
     if taints.is_some() {
         steps.push(step(
             Action::Update { taints },
-            "taints follow the conditions",
+            "the taints do not match the conditions",
         ));
     } else if !state.held {
         steps.push(step(
             Action::Update { taints: None },
-            "its end is seen to here",
+            "the finalizer is missing",
         ));
     }
     steps
 }
 
 fn ending(state: &State) -> Vec<Step> {
-    // Without our finalizer somebody else's keeps it; what is ours is done.
+    // This controller's cleanup is complete, and only other finalizers keep the object.
     if !state.held {
         return Vec::new();
     }
@@ -149,7 +149,7 @@ fn ending(state: &State) -> Vec<Step> {
             }
         }
         NamespaceState::Absent => {
-            steps.push(step(Action::Release, "nothing is left of the cluster"));
+            steps.push(step(Action::Release, "cluster cleanup is complete"));
         }
     }
     steps
@@ -214,7 +214,7 @@ mod tests {
         assert_eq!(actions.len(), 2);
     }
 
-    /// 1847, 1035, 3740, 4431 of the reference: a cluster that nobody hears of could not be deleted, for its Works waited.
+    /// Karmada issues 1847, 1035, 3740 and 4431: the finalizers of Works must not block the deletion of an unreachable cluster.
     #[test]
     fn endings() {
         let work = |held| {
@@ -228,9 +228,9 @@ mod tests {
             ..settled()
         };
         let table = [
-            ("begins", end.clone(), vec![Action::DeleteNamespace]),
+            ("starts", end.clone(), vec![Action::DeleteNamespace]),
             (
-                "a Ready cluster's agent takes its time",
+                "waits for the agent of a Ready cluster",
                 State {
                     namespace: NamespaceState::Terminating,
                     works: work(true),
@@ -239,7 +239,7 @@ mod tests {
                 vec![],
             ),
             (
-                "one that is Unknown is not waited for",
+                "does not wait for an Unknown cluster",
                 State {
                     ready: Ready::Unknown,
                     namespace: NamespaceState::Terminating,
@@ -249,7 +249,7 @@ mod tests {
                 vec![Action::ReleaseWork("w".into())],
             ),
             (
-                "one that never was Ready neither",
+                "does not wait for a cluster that was never Ready",
                 State {
                     ready: Ready::Never,
                     works: work(true),
@@ -258,7 +258,7 @@ mod tests {
                 vec![Action::ReleaseWork("w".into()), Action::DeleteNamespace],
             ),
             (
-                "a released Work goes by itself",
+                "a Work without the finalizer needs no action",
                 State {
                     ready: Ready::False,
                     namespace: NamespaceState::Terminating,
@@ -268,7 +268,7 @@ mod tests {
                 vec![],
             ),
             (
-                "bindings let go first",
+                "waits for bindings to drop the cluster",
                 State {
                     namespace: NamespaceState::Absent,
                     bound: true,
@@ -298,7 +298,7 @@ mod tests {
                 vec![Action::Release],
             ),
             (
-                "what is not held by us is not ours",
+                "no action without the finalizer",
                 State { held: false, ..end },
                 vec![],
             ),

@@ -1,4 +1,4 @@
-//! The namespaces that everything else counts on.
+//! Creates the system namespaces and recreates any that disappear.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ pub const NAMESPACES: [&str; 5] = [
     names::SYSTEM_NAMESPACE,
 ];
 
-/// Makes what is missing.
+/// Creates the system namespaces that do not exist.
 pub async fn ensure(client: &Client, namespaces: &Arc<Kind>) -> Result<(), Failure> {
     for name in NAMESPACES {
         if client.get(namespaces, None, name).await.is_ok() {

@@ -1,4 +1,4 @@
-//! Taints that policies ask for by the conditions of clusters.
+//! Evaluates ClusterTaintPolicies, which add and remove taints based on a cluster's conditions.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -13,20 +13,20 @@ use evenkeel_shared::{
 use jiff::Timestamp;
 use k8s_openapi::{api::core::v1::Taint, apimachinery::pkg::apis::meta::v1::Time};
 
-/// A condition counts when its status has been the same for so long: one that flips to and fro moves nothing.
+/// How long a condition must keep its status before policies match it, so that a flapping condition evicts nothing.
 pub const STEADY: Duration = Duration::from_secs(5);
 
-/// The conditions of a cluster: status by type.
+/// The status of each condition of a cluster, by condition type.
 pub type Conditions = BTreeMap<String, String>;
 
-/// Since when each condition of each cluster is as it is, by this process' own clock.
+/// When each condition of each cluster took its current status, on this process's monotonic clock.
 #[derive(Debug, Default)]
 pub struct Memory {
     clusters: HashMap<String, BTreeMap<String, (String, Duration)>>,
 }
 
 impl Memory {
-    /// The conditions that are steady, and after how long another one will be.
+    /// Records a cluster's conditions. Returns the stable ones, and the time until the next one becomes stable.
     pub fn steady(
         &mut self,
         cluster: &str,
@@ -54,21 +54,21 @@ impl Memory {
         (steady, next)
     }
 
-    /// A cluster that is gone.
+    /// Drops the history of a deleted cluster.
     pub fn forget(&mut self, cluster: &str) {
         self.clusters.remove(cluster);
     }
 }
 
-/// What the policies ask for of one cluster.
+/// The taints that policies add to or remove from one cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Asked {
     pub add: Vec<PolicyTaint>,
     pub remove: Vec<PolicyTaint>,
 }
 
-/// What the policies ask for, in their order. A list of conditions that is empty asks for nothing; a condition that is not
-/// there, or not steady, fits nothing.
+/// Returns the taint changes that the policies request, in policy order. An empty list of conditions never matches, and
+/// neither does a condition that is absent or not yet stable.
 pub fn asked<'a>(
     policies: impl IntoIterator<Item = &'a ClusterTaintPolicySpec>,
     cluster: &ClusterView,
@@ -107,7 +107,7 @@ fn fits(wanted: &MatchCondition, steady: &Conditions) -> bool {
     })
 }
 
-/// Does what is asked for. A taint that stood before (`standing`) keeps its time; one that is asked for both ways goes.
+/// Applies the changes to `taints`. A taint in `current` keeps its `timeAdded`. Removal wins if both are requested.
 pub fn apply(taints: &mut Vec<Taint>, standing: &[Taint], asked: &Asked, now: Timestamp) {
     for wanted in &asked.add {
         let same = |taint: &&Taint| taint.key == wanted.key && taint.effect == wanted.effect;
@@ -186,7 +186,7 @@ mod tests {
                 &[("Ready", "False"), ("Network", "Fine")],
                 (0, 0),
             ),
-            ("one is not there", "a", &[("Ready", "False")], (0, 0)),
+            ("one is absent", "a", &[("Ready", "False")], (0, 0)),
             (
                 "another cluster",
                 "b",
@@ -194,7 +194,7 @@ mod tests {
                 (0, 0),
             ),
             (
-                "over",
+                "recovered",
                 "a",
                 &[("Ready", "True"), ("Network", "Slow")],
                 (0, 1),
@@ -227,7 +227,7 @@ mod tests {
         let later = now + jiff::SignedDuration::from_secs(60);
         for mut before in [standing.clone(), Vec::new()] {
             apply(&mut before, &standing, &both, later);
-            assert_eq!(before, standing, "it keeps its time");
+            assert_eq!(before, standing, "timeAdded is preserved");
         }
         let over = Asked {
             add: policy.taints.clone(),

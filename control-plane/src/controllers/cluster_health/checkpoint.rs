@@ -1,14 +1,14 @@
-//! The times last heard, kept across restarts. They are for people (conditions, events): no verdict depends on them.
+//! Persists each cluster's last heartbeat time across restarts. The times appear in conditions and events, but decide nothing.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use jiff::Timestamp;
 
-/// The name under which the store keeps them.
+/// The key of the checkpoint in the store's state.
 pub const NAME: &str = "liveness/last-heard";
 
-/// One line per cluster: seconds since 1970, a space, the name.
+/// Encodes one line per cluster: the Unix time in seconds, a space, and the cluster's name.
 pub fn encode(times: &[(Arc<str>, Timestamp)]) -> Bytes {
     let mut text = String::new();
     for (cluster, heard) in times {
@@ -20,7 +20,7 @@ pub fn encode(times: &[(Arc<str>, Timestamp)]) -> Bytes {
     text.into()
 }
 
-/// What is there; lines that cannot be read are left out.
+/// Decodes a checkpoint, skipping malformed lines.
 pub fn decode(text: &[u8]) -> BTreeMap<String, Timestamp> {
     String::from_utf8_lossy(text)
         .lines()

@@ -1,4 +1,4 @@
-//! What a verdict and a change of readiness write: conditions, taints, events.
+//! Builds the Unknown condition, the taints and the events that follow from a cluster's health.
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use k8s_openapi::{
 use super::evaluate::Silence;
 use crate::{cache::readiness::Ready, controllers::event::Note};
 
-/// The Ready condition that the monitor writes. `lastTransitionTime` is `now`: the monitor writes only where the status
-/// was not Unknown before.
+/// Returns the `Ready=Unknown` condition. Its `lastTransitionTime` is `now`, because the monitor writes it only when the status
+/// is not already Unknown.
 pub fn unknown(
     verdict: Silence,
     silence: Duration,
@@ -39,22 +39,22 @@ pub fn unknown(
     )
 }
 
-/// When a cluster was last heard, or for how long the control plane has listened in vain.
+/// Describes a cluster's last heartbeat, or how long the control plane has waited for the first one.
 fn last_heard(heard: Option<Timestamp>, silence: Duration) -> String {
     match heard {
-        Some(heard) => format!("it was last heard at {}", condition::whole_second(heard)),
+        Some(heard) => format!("last heartbeat at {}", condition::whole_second(heard)),
         None => format!(
-            "nothing was heard since the control plane began to listen, {} ago",
+            "no heartbeat since monitoring started {} ago",
             humantime::format_duration(Duration::from_secs(silence.as_secs()))
         ),
     }
 }
 
-/// The taints of a cluster with this Ready status, or `None` when they are right as they are. `unschedulable` and all
-/// others are the user's.
+/// Returns the taints for a cluster with this Ready status, or `None` if they need no change. Only the `not-ready` and
+/// `unreachable` taints are managed here. All others, including `unschedulable`, belong to the user.
 ///
-/// With `failover` a cluster that was Ready once and is not any more drives work away too. Since when it does is kept
-/// when it turns from False to Unknown or back: it is the same trouble.
+/// With `failover`, a cluster whose status is False or Unknown also gets a `NoExecute` taint. Its `timeAdded` carries over when
+/// the status moves between False and Unknown, because that is still the same outage.
 pub fn taints(
     current: &[Taint],
     ready: Ready,
@@ -87,7 +87,7 @@ pub fn taints(
             changed |= taint::add(&mut taints, key, well_known::NO_EXECUTE, since);
         }
     }
-    // The clock was set back: what begins in the future would be tolerated for that much longer.
+    // If the clock was set back, a `timeAdded` in the future would extend every toleration by the difference.
     for taint in &mut taints {
         let is_ours = keys.iter().any(|(key, _)| *key == taint.key);
         if is_ours && taint.time_added.as_ref().is_some_and(|added| added.0 > now) {
@@ -98,20 +98,20 @@ pub fn taints(
     changed.then_some(taints)
 }
 
-/// One thing worth telling of a cluster.
+/// An event about a change of a cluster's Ready condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Told {
     pub cluster: String,
     pub uid: String,
-    /// In CamelCase, as the condition has it.
+    /// The reason of the condition, in CamelCase.
     pub reason: String,
     pub message: String,
-    /// `Warning`, or else `Normal`.
+    /// Whether the event's type is `Warning` rather than `Normal`.
     pub warning: bool,
 }
 
 impl Told {
-    /// What a change of the Ready condition tells. `heard`: when the cluster was last heard.
+    /// Builds the event for a transition of the Ready condition.
     pub fn readiness(
         cluster: &str,
         uid: &str,
@@ -124,10 +124,10 @@ impl Told {
             Ready::Never => String::new(),
             from => format!(" (was {})", from.as_str()),
         };
-        let mut message = format!("Ready turned {}{was}: {detail}", to.status);
+        let mut message = format!("Ready changed to {}{was}: {detail}", to.status);
         if let Some(heard) = heard.filter(|_| to.status != "Unknown") {
             let heard = condition::whole_second(heard);
-            message = format!("{message}; last heard at {heard}");
+            message = format!("{message}; last heartbeat at {heard}");
         }
         Self {
             cluster: cluster.to_owned(),
@@ -138,7 +138,7 @@ impl Told {
         }
     }
 
-    /// Its Event: one per cluster and reason, so that repetitions are counted and not piled up.
+    /// Returns the Event to record. There is one per cluster and reason, so a repetition increments its count.
     pub fn note(&self) -> Note<'_> {
         Note {
             api_version: "cluster.karmada.io/v1alpha1",
@@ -192,7 +192,7 @@ mod tests {
             ),
             ("comes back True", &[UNREACHABLE], Ready::True, Some(&[])),
             (
-                "the user's stays",
+                "the user's taint stays",
                 &[USERS, UNREACHABLE],
                 Ready::True,
                 Some(&[USERS]),
@@ -217,7 +217,7 @@ mod tests {
                 assert_eq!(
                     taints(&got, *ready, false, now()),
                     None,
-                    "{name}: done is done"
+                    "{name}: not idempotent"
                 );
                 for taint in got.iter().filter(|taint| !current.contains(taint)) {
                     let added = taint.time_added.as_ref().map(|time| time.0.to_string());
@@ -239,7 +239,7 @@ mod tests {
             ("False", Ready::False, 2, &[(NOT_READY, 2)]),
             ("then Unknown", Ready::Unknown, 3, &[(UNREACHABLE, 2)]),
             ("back again", Ready::True, 4, &[]),
-            ("another trouble", Ready::Unknown, 5, &[(UNREACHABLE, 5)]),
+            ("another outage", Ready::Unknown, 5, &[(UNREACHABLE, 5)]),
         ];
         for (name, ready, minute, expected) in table {
             let now: Timestamp = format!("2026-01-02T03:0{minute}:00Z").parse().unwrap();
@@ -247,7 +247,7 @@ mod tests {
             assert_eq!(
                 taints(&standing, ready, true, now),
                 None,
-                "{name}: done is done"
+                "{name}: not idempotent"
             );
             let evicting: Vec<_> = standing
                 .iter()
@@ -278,11 +278,11 @@ mod tests {
         assert_eq!(condition.reason, "ClusterStatusUnknown");
         assert_eq!(
             condition.message,
-            "The agent stopped reporting: it was last heard at 2026-01-02T03:03:24Z."
+            "The agent stopped reporting: last heartbeat at 2026-01-02T03:03:24Z."
         );
         let never = unknown(Silence::NeverUpdated, Duration::from_secs(61), None, now());
         assert_eq!(never.reason, "ClusterStatusNeverUpdated");
-        assert!(never.message.contains("began to listen, 1m 1s ago"));
+        assert!(never.message.contains("monitoring started 1m 1s ago"));
     }
 
     #[test]

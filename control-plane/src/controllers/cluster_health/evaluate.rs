@@ -1,17 +1,17 @@
-//! When a cluster is Unknown.
+//! Decides when a cluster's Ready condition must be set to Unknown.
 
 use std::time::Duration;
 
 use crate::cache::readiness::{Mode, Ready};
 
-/// The monitor's durations.
+/// The timing of the cluster monitor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Knobs {
-    /// Between two passes.
+    /// The interval between two checks of all clusters.
     pub period: Duration,
-    /// How long a cluster may be silent.
+    /// How long a cluster may go without a heartbeat.
     pub grace: Duration,
-    /// How long one may be silent that never posted a status.
+    /// How long a new cluster may take to post its first status.
     pub startup_grace: Duration,
 }
 
@@ -28,14 +28,14 @@ impl Default for Knobs {
 /// Why a cluster is Unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Silence {
-    /// It was heard before, and not for the grace period.
+    /// The cluster has posted a status, but has sent no heartbeat for the grace period.
     Stopped,
-    /// It never posted a status.
+    /// The cluster has never posted a status.
     NeverUpdated,
 }
 
 impl Silence {
-    /// The reason of the condition.
+    /// Returns the reason for the Ready condition.
     pub fn reason(self) -> &'static str {
         match self {
             Self::Stopped => "ClusterStatusUnknown",
@@ -44,14 +44,14 @@ impl Silence {
     }
 }
 
-/// Whether the monitor has to say Unknown of a cluster that was silent for `silence` and is known for `age`, pauses of
-/// the control plane not counted.
+/// Returns why a cluster must be set to Unknown, if it must. `age` is how long the monitor has known the cluster. Neither `age`
+/// nor `heartbeat_age` includes pauses of the control plane.
 ///
-/// 1. A push-mode cluster is never judged by silence.
-/// 2. One that is Unknown already stays as it is: its reason and transition time are those of the first verdict.
-/// 3. One that never posted a status has the startup grace period from when it is known, whether or not its lease is
-///    renewed: an agent that is alive and says nothing of its member tells nothing that work could be placed by.
-/// 4. Silence of exactly the grace period is not yet too long.
+/// 1. A push-mode cluster is never set to Unknown for missing heartbeats.
+/// 2. A cluster that is already Unknown is unchanged, so it keeps its first reason and transition time.
+/// 3. A cluster that has never posted a status gets the startup grace period from when it became known, even if its Lease is
+///    renewed: without a status, the scheduler knows nothing about the member.
+/// 4. A heartbeat age of exactly the grace period is still within it.
 pub fn judge(
     mode: Mode,
     ready: Ready,
@@ -79,7 +79,7 @@ mod tests {
         let s = Duration::from_secs;
         let ms = Duration::from_millis;
         let table = [
-            ("just heard", Mode::Pull, Ready::True, s(0), s(900), None),
+            ("just seen", Mode::Pull, Ready::True, s(0), s(900), None),
             ("within grace", Mode::Pull, Ready::True, s(39), s(900), None),
             (
                 "exactly grace",
@@ -98,7 +98,7 @@ mod tests {
                 Some(Silence::Stopped),
             ),
             (
-                "an unhealthy member can fall silent too",
+                "an unhealthy member can miss heartbeats too",
                 Mode::Pull,
                 Ready::False,
                 s(41),

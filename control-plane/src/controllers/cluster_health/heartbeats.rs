@@ -1,4 +1,4 @@
-//! Notes what the API server serves to agents.
+//! Detects agents' heartbeats by observing the requests that the API server serves.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -8,10 +8,10 @@ use parking_lot::Mutex;
 
 use crate::clock::Stopwatch;
 
-/// Who was heard since the monitor last asked, and when.
+/// The heartbeats that this replica has received since they were last taken.
 ///
-/// Heard is a cluster whose lease was written (whatever time stands in it: a stepped clock is no dead cluster), and one
-/// whose own agent wrote its status. Both count when they were served, by this process' monotonic clock.
+/// A heartbeat is a write of a cluster's Lease, or a write of its status by its own agent. It is timed on this process's
+/// monotonic clock. The time inside the Lease is ignored, so a clock step in a member does not make it look dead.
 pub struct Hearing {
     stopwatch: Stopwatch,
     heard: Mutex<HashMap<Arc<str>, Duration>>,
@@ -25,12 +25,12 @@ impl Hearing {
         }
     }
 
-    /// Everybody who was heard since the last call.
+    /// Returns the latest heartbeat of each cluster since the previous call.
     pub fn take(&self) -> HashMap<Arc<str>, Duration> {
         std::mem::take(&mut *self.heard.lock())
     }
 
-    /// Whether a cluster was heard since the last [`take`](Self::take).
+    /// Returns whether a cluster has sent a heartbeat since the last [`take`](Self::take).
     pub fn has(&self, cluster: &str) -> bool {
         self.heard.lock().contains_key(cluster)
     }
@@ -47,7 +47,7 @@ impl Hearing {
     }
 }
 
-/// The cluster that speaks in a request that was served.
+/// Returns the cluster for which a served request counts as a heartbeat, if any.
 fn speaker<'a>(user: &UserInfo, attributes: &'a Attributes, code: u16) -> Option<&'a str> {
     let written = (200..300).contains(&code)
         && matches!(attributes.verb.as_str(), "create" | "update" | "patch")
@@ -119,7 +119,7 @@ mod tests {
                 200,
                 true,
             ),
-            ("lease refused", agent("m1"), lease.clone(), 409, false),
+            ("lease conflict", agent("m1"), lease.clone(), 409, false),
             (
                 "lease read",
                 agent("m1"),

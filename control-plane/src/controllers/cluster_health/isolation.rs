@@ -1,5 +1,5 @@
-//! A replica that etcd does not answer, or has no room for. What its agents tell it reaches nobody: they are sent to another one,
-//! whose word counts.
+//! Handles a replica that cannot reach etcd or cannot write to it. Such a replica cannot relay heartbeats to the leader, so it
+//! rejects them, and its agents move to another replica.
 
 use std::{
     sync::{
@@ -22,23 +22,23 @@ use tokio_util::sync::CancellationToken;
 
 use super::evaluate::Knobs;
 
-/// How often it is looked whether etcd answers.
+/// The interval between checks of etcd's responsiveness.
 const LOOK: Duration = Duration::from_millis(500);
-/// An etcd that elects a leader, or waits for its disk, is silent for a few seconds: no reason to send anybody away.
+/// The minimum isolation timeout. etcd can stall for a few seconds during a leader election or a slow disk write.
 const SHORTEST: Duration = Duration::from_secs(5);
 
-/// See the [module](self).
+/// Detects that this replica is cut off from etcd, and rejects Lease writes while it is.
 #[derive(Clone)]
 pub struct Isolation {
     store: Store,
     patience: Duration,
     shown: Gauge,
-    /// Nobody can learn whom this process hears.
+    /// Whether this replica is unable to relay its heartbeats.
     mute: Arc<AtomicBool>,
 }
 
 impl Isolation {
-    /// Of a grace period three quarters are left for agents to be heard elsewhere.
+    /// Sets the timeout to a quarter of the grace period, which leaves agents the rest to reach another replica.
     pub fn new(store: Store, knobs: &Knobs) -> Self {
         Self {
             store,
@@ -48,7 +48,7 @@ impl Isolation {
         }
     }
 
-    /// Whether others can learn whom this process hears. One that cannot tell them serves everything but heartbeats.
+    /// Sets whether relaying has failed. While it has, this replica serves every request except heartbeats.
     pub fn set_mute(&self, mute: bool) {
         self.mute.store(mute, Ordering::Release);
     }
@@ -56,25 +56,25 @@ impl Isolation {
     pub fn register(&self, registry: &mut Registry) {
         registry.register(
             "evenkeel_isolated",
-            "Whether etcd does not answer this process, which then sends agents to others",
+            "1 while this replica gets no response from etcd and rejects heartbeats, otherwise 0",
             self.shown.clone(),
         );
     }
 
-    /// For readiness.
+    /// Checks that etcd is responding. This is one of the readiness checks.
     ///
     /// # Errors
-    /// Since when it is cut off.
+    /// Returns a message that says how long etcd has been unresponsive.
     pub fn check(&self) -> Result<(), String> {
         let silence = self.store.silence();
         if silence < self.patience {
             return Ok(());
         }
         let silence = humantime::format_duration(Duration::from_secs(silence.as_secs()));
-        Err(format!("etcd has not answered for {silence}"))
+        Err(format!("etcd has not responded for {silence}"))
     }
 
-    /// Ends all connections whenever this process is cut off, until `stop`.
+    /// Closes all client connections each time this replica becomes isolated, until `stop` is cancelled.
     pub async fn run(self, server: Arc<Server>, stop: CancellationToken) {
         let mut was_isolated = false;
         let mut looks = tokio::time::interval(LOOK);
@@ -86,9 +86,9 @@ impl Isolation {
             was_isolated = standing.is_err();
             self.shown.set(i64::from(was_isolated));
             match standing {
-                Ok(()) => tracing::info!("etcd answers again: agents are heard here"),
+                Ok(()) => tracing::info!("etcd is reachable again, accepting heartbeats"),
                 Err(why) => {
-                    tracing::warn!(%why, "agents and clients are sent to other replicas");
+                    tracing::warn!(%why, "cut off from etcd, closing connections so that clients move to other replicas");
                     server.dismiss();
                 }
             }
@@ -97,7 +97,7 @@ impl Isolation {
 }
 
 impl Admission for Isolation {
-    /// Heartbeats are kept in memory, and would be taken without anybody else hearing of them.
+    /// Rejects heartbeats that cannot be relayed. They are kept only in memory, so the leader would never learn of them.
     fn admit(
         &self,
         _: &UserInfo,
@@ -109,13 +109,13 @@ impl Admission for Isolation {
             return Ok(());
         }
         let heard = if self.mute.load(Ordering::Acquire) {
-            Err("etcd takes no writes".to_owned())
+            Err("writes to etcd are failing".to_owned())
         } else {
             self.check()
         };
         heard.map_err(|why| {
             Failure::unavailable(format!(
-                "{why}: this replica can tell nobody that it hears you"
+                "{why}: this replica cannot relay heartbeats to the leader, use another replica"
             ))
         })
     }

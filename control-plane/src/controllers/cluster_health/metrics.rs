@@ -1,4 +1,4 @@
-//! The fleet in numbers.
+//! Metrics of cluster health and of the cluster monitor.
 
 use std::{sync::atomic::AtomicU64, time::Duration};
 
@@ -57,14 +57,14 @@ struct ByResult {
     result: WriteResult,
 }
 
-/// How a write of the monitor ended.
+/// The result of an attempt to set a cluster to Unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelValue)]
 pub enum WriteResult {
-    /// Unknown was written.
+    /// The condition was written.
     Written,
-    /// The cluster was heard, or changed, in between.
+    /// The write was dropped because the cluster sent a heartbeat or changed in the meantime.
     Overtaken,
-    /// The store or the API refused it; the next pass tries again.
+    /// The API server or the store rejected the write. The next check retries it.
     Failed,
 }
 
@@ -80,7 +80,7 @@ pub struct Metrics {
     writes: Family<ByResult, Counter>,
 }
 
-/// How long passes take.
+/// The histogram of the time that one check of all clusters takes.
 #[derive(Clone, Debug)]
 struct Pass(Histogram);
 
@@ -91,9 +91,8 @@ impl Default for Pass {
 }
 
 impl Metrics {
-    /// Registers them.
     pub fn register(&self, registry: &mut Registry) {
-        // The one that alerts are set on is there from the start: a series that begins at 1 shows no increase.
+        // Export the series that alerts use from the start, because a series that first appears at 1 shows no increase.
         let silenced = ByTransition::of(Ready::True, Ready::Unknown);
         self.transitions.get_or_create(&silenced).inc_by(0);
         registry.register(
@@ -103,36 +102,36 @@ impl Metrics {
         );
         registry.register_with_unit(
             "evenkeel_cluster_silence_max",
-            "The longest time for which a pull-mode cluster was not heard in this run",
+            "Age of the oldest last heartbeat among pull-mode clusters, at most the time since this replica became leader",
             Unit::Seconds,
             self.silence.clone(),
         );
         registry.register(
             "evenkeel_cluster_ready_transitions",
-            "Changes of Ready conditions, by what they were and what they turned into",
+            "Transitions of clusters' Ready conditions, by previous and new status",
             self.transitions.clone(),
         );
         registry.register_with_unit(
             "evenkeel_monitor_lateness",
-            "How late the monitor's last beat was",
+            "Delay of the cluster monitor's last timer tick",
             Unit::Seconds,
             self.lateness.clone(),
         );
         registry.register_with_unit(
             "evenkeel_monitor_pauses",
-            "Time in which this process did not run as it should, and for which no cluster was blamed",
+            "Time for which this process was stalled, which does not count towards heartbeat age",
             Unit::Seconds,
             self.lateness_total.clone(),
         );
         registry.register_with_unit(
             "evenkeel_monitor_pass",
-            "How long the monitor's passes over all clusters take",
+            "Duration of the cluster monitor's check of all clusters",
             Unit::Seconds,
             self.passes.0.clone(),
         );
         registry.register(
             "evenkeel_monitor_writes",
-            "Verdicts that the monitor set out to write, by how that ended",
+            "Attempts to set a cluster's Ready condition to Unknown, by result (Overtaken: a heartbeat or another write came first)",
             self.writes.clone(),
         );
     }

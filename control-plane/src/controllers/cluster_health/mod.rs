@@ -1,19 +1,17 @@
-//! Which clusters are alive: the control plane's half of it.
+//! Cluster health monitoring, the counterpart of Kubernetes' node lifecycle controller. See docs/concepts/cluster-health.md.
 //!
-//! An agent renews its lease and posts its status; the monitor here notes when it was heard, and says Unknown of a
-//! cluster that was silent for too long. Only the monitor says Unknown, and only the agent's next status clears it.
+//! An agent renews its Lease and posts its status. The monitor records these heartbeats and sets the Ready condition to Unknown
+//! when they stop for too long. Only the monitor writes Unknown, and only the agent's next status clears it.
 //!
-//! - [`evaluate`]: when a cluster is Unknown (pure)
-//! - [`tracker`]: who was heard when (pure)
-//! - `docket`: verdicts that wait to be written (pure)
-//! - [`heartbeats`]: notes what the API server serves to agents
-//! - [`isolation`]: a replica that etcd does not answer
-//! - [`monitor`]: the loop
-//! - [`relay`]: whom other replicas hear
-//! - [`checkpoint`]: the times last heard, across restarts
-//! - [`metrics`]: the fleet in numbers
-//! - [`super::push`]: clusters without an agent, that the control plane asks itself
-//! - [`conditions`]: what a verdict and a change of readiness write: conditions, taints, events (pure)
+//! - [`heartbeats`] detects heartbeats among the API server's requests.
+//! - [`relay`] forwards them from the other replicas to the leader.
+//! - [`isolation`] rejects them on a replica that is cut off from etcd.
+//! - [`tracker`] keeps each cluster's heartbeat age, and [`checkpoint`] persists the last heartbeat times.
+//! - [`evaluate`] decides when a cluster is Unknown, and `pending` queues the resulting writes.
+//! - [`conditions`] builds the conditions, taints and events.
+//! - [`monitor`] runs the loop and updates the [`metrics`].
+//!
+//! Push-mode clusters have no agent, and [`super::push`] probes them instead.
 
 pub mod checkpoint;
 pub mod conditions;

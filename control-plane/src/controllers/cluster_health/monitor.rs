@@ -1,4 +1,4 @@
-//! The loop: notes who was heard, judges everybody every period, writes what has to be written.
+//! The cluster monitor's loop: collects heartbeats, checks all clusters every period, and writes conditions and events.
 
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
@@ -38,18 +38,18 @@ use crate::{
     clock::Stopwatch,
 };
 
-/// How often the loop looks up: what is heard and what changed is taken over, and its own pauses are noticed.
+/// The interval at which the loop collects heartbeats and cluster changes, and detects its own pauses.
 const BEAT: Duration = Duration::from_millis(500);
-/// How often the times last heard are kept.
+/// The interval at which the last heartbeat times are persisted.
 const CHECKPOINT: Duration = Duration::from_mins(1);
-/// Writes that are under way at a time: they share group commits.
+/// The maximum number of concurrent writes. Concurrent writes share group commits.
 const WRITES: usize = 64;
-/// Events that may wait to be written; further ones are dropped and counted. The conditions tell the same.
+/// The maximum number of queued events. Further ones are dropped, but their transitions still show in conditions and metrics.
 const WAITING_EVENTS: usize = 20_000;
 
-/// What the monitor works with.
+/// The cluster monitor, which runs on the leader.
 pub struct Monitor {
-    /// What this process is called among those that share the store.
+    /// This process's name among the replicas that share the store.
     pub replica: Arc<str>,
     pub store: Store,
     pub client: Client,
@@ -62,7 +62,7 @@ pub struct Monitor {
     pub metrics: Metrics,
 }
 
-/// One thing that is being written.
+/// A write that has finished.
 enum Done {
     Verdict(Arc<str>, WriteResult),
     Event,
@@ -71,7 +71,7 @@ enum Done {
 type Writing<'a> = FuturesUnordered<Pin<Box<dyn Future<Output = Done> + Send + 'a>>>;
 
 impl Monitor {
-    /// Judges until `stop`. The clusters that are there when it starts get a fresh grace period.
+    /// Monitors clusters until `stop` is cancelled. Every existing cluster starts with a fresh grace period.
     pub async fn run(&self, stop: CancellationToken) {
         let mut memory = Memory::new(self);
         let mut writing = Writing::new();
@@ -94,11 +94,11 @@ impl Monitor {
         memory.keep(self).await;
     }
 
-    /// Says Unknown, unless the cluster was heard or changed in the meantime.
+    /// Sets the Ready condition to Unknown, unless the cluster has sent a heartbeat or changed in the meantime.
     async fn say_unknown(&self, overdue: Overdue) -> Done {
         let result = self.try_unknown(&overdue).await;
         let result = result.unwrap_or_else(|error| {
-            tracing::warn!(cluster = %overdue.cluster, error = %error.message, "cannot say Unknown");
+            tracing::warn!(cluster = %overdue.cluster, error = %error.message, "failed to set Ready condition to Unknown");
             WriteResult::Failed
         });
         Done::Verdict(overdue.cluster, result)
@@ -130,14 +130,14 @@ impl Monitor {
         let mut conditions = cluster.status.unwrap_or_default().conditions;
         condition::set(&mut conditions, unknown);
         value["status"]["conditions"] = serde_json::to_value(conditions).map_err(internal)?;
-        // Against the revision that was read: whatever the agent writes meanwhile wins.
+        // The update is conditional on the revision that was read, so a concurrent write by the agent wins.
         match self.client.update_status(&self.clusters, None, value).await {
             Ok(_) => {
                 tracing::info!(
                     cluster = %overdue.cluster,
                     reason = overdue.verdict.reason(),
-                    silence = %humantime::format_duration(Duration::from_secs(overdue.silence.as_secs())),
-                    "a cluster is Unknown"
+                    heartbeat_age = %humantime::format_duration(Duration::from_secs(overdue.silence.as_secs())),
+                    "Ready condition set to Unknown"
                 );
                 Ok(WriteResult::Written)
             }
@@ -152,19 +152,19 @@ impl Monitor {
         let note = told.note();
         let written = note.write(&self.client, &self.events, clock::now());
         if let Err(failure) = written.await {
-            tracing::warn!(cluster = %told.cluster, reason = told.reason, error = %failure.message, "cannot write an event");
+            tracing::warn!(cluster = %told.cluster, reason = told.reason, error = %failure.message, "failed to record event");
         }
         Done::Event
     }
 }
 
-/// What the loop remembers.
+/// The mutable state of the loop.
 struct Memory {
     ledger: Ledger,
     changed: WorkQueue<Arc<str>>,
-    /// The Ready condition of each cluster as it was last seen.
+    /// The UID and the last observed Ready condition of each cluster.
     seen: HashMap<Arc<str>, (Arc<str>, Option<Condition>)>,
-    /// From the run before.
+    /// The last heartbeat times from the previous leader's checkpoint.
     kept: BTreeMap<String, Timestamp>,
     next_pass: Duration,
     next_checkpoint: Duration,
@@ -206,7 +206,7 @@ impl Memory {
             let paused = humantime::format_duration(Duration::from_millis(
                 u64::try_from(lateness.as_millis()).unwrap_or(u64::MAX),
             ));
-            tracing::warn!(%paused, "this process did not run; no cluster is blamed for that time");
+            tracing::warn!(%paused, "control plane process was stalled; the pause does not count towards heartbeat age");
         }
         self.take_changes(monitor, now, true);
         let wall = clock::now();
@@ -235,7 +235,7 @@ impl Memory {
         monitor.metrics.pass(&self.ledger.tally(), took);
     }
 
-    /// Takes over the clusters that changed; with `tell`, changes of readiness become events.
+    /// Updates the tracker with the clusters that changed. With `emit_events`, Ready transitions are recorded as events.
     fn take_changes(&mut self, monitor: &Monitor, now: Duration, tell: bool) {
         for name in self.changed.take() {
             let Some(summary) = monitor.fleet.get(&name) else {
@@ -254,7 +254,7 @@ impl Memory {
         }
     }
 
-    /// Remembers how a cluster stands; when its readiness changed, what it was and what there is to tell.
+    /// Stores a cluster's Ready condition. If its status changed, returns the previous status and the event to record.
     fn notice(&mut self, name: &Arc<str>, summary: &Summary) -> Option<(Ready, Told)> {
         let now = (Arc::clone(&summary.uid), summary.ready.clone());
         let before = self.seen.insert(Arc::clone(name), now);
@@ -290,7 +290,7 @@ impl Memory {
         }
     }
 
-    /// Keeps the times last heard, across this run and the ones before.
+    /// Persists the last heartbeat times, including those loaded from the previous checkpoint.
     async fn keep(&mut self, monitor: &Monitor) {
         let times = checkpoint::encode(&self.ledger.times_heard());
         if monitor.store.state(checkpoint::NAME).as_ref() == Some(&times) {
@@ -299,7 +299,7 @@ impl Memory {
         let leader = monitor.client.leader();
         let kept = monitor.store.set_state_as(leader, checkpoint::NAME, times);
         if let Err(error) = kept.await {
-            tracing::warn!(%error, "the times last heard could not be kept");
+            tracing::warn!(%error, "failed to persist last heartbeat times");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Clusters that were found overdue, until that is written. After an outage thousands wait here for seconds, while their agents
-//! come back: each is judged again when its turn comes.
+//! The queue of clusters that are waiting to be set to Unknown. After an outage, thousands can wait here for seconds while their
+//! agents reconnect, so each cluster is evaluated again when it is dequeued.
 
 use std::{
     collections::{HashSet, VecDeque},
@@ -11,16 +11,16 @@ use super::{
     tracker::{Ledger, Overdue},
 };
 
-/// See the [module](self).
+/// Overdue clusters whose Ready condition has not been written yet.
 #[derive(Debug, Default)]
 pub struct Docket {
     waiting: VecDeque<Arc<str>>,
-    /// Those, and the ones that are being written.
+    /// The clusters that are queued or being written.
     open: HashSet<Arc<str>>,
 }
 
 impl Docket {
-    /// Adds everybody who is overdue, once.
+    /// Enqueues every overdue cluster that is not already queued or being written.
     pub fn fill(&mut self, ledger: &Ledger, knobs: &Knobs) {
         for Overdue { cluster, .. } in ledger.overdue(knobs) {
             if self.open.insert(Arc::clone(&cluster)) {
@@ -29,7 +29,7 @@ impl Docket {
         }
     }
 
-    /// The next one that still is overdue. It is not added again before it is [`close`](Self::close)d.
+    /// Dequeues the next cluster that is still overdue. It is not enqueued again until [`finish`](Self::finish) is called.
     pub fn next(&mut self, ledger: &Ledger, knobs: &Knobs) -> Option<Overdue> {
         loop {
             let cluster = self.waiting.pop_front()?;
@@ -79,7 +79,7 @@ mod tests {
         docket.fill(&ledger, &knobs);
         ledger.hear("back", minute, jiff::Timestamp::UNIX_EPOCH);
         assert_eq!(written(&mut docket, &ledger), ["gone"]);
-        // It falls silent again, while the other one is still being written.
+        // The first cluster misses its heartbeats again while the other one is still being written.
         ledger.advance(minute * 2);
         docket.fill(&ledger, &knobs);
         assert_eq!(written(&mut docket, &ledger), ["back"]);

@@ -1,11 +1,11 @@
-//! Heartbeats across replicas. An agent renews its lease at the replica that it is connected to, in that one's memory; the
-//! one that leads judges. The others tell it whom they hear, in two notices each:
+//! Relays heartbeats to the leader. A Lease renewal stays in the memory of the replica that served it, but only the leader
+//! evaluates cluster health. Each other replica therefore publishes two notices through the store:
 //!
-//! - `agents/REPLICA`: the clusters that it heard lately, one a line; written when that changes
-//! - `beat/REPLICA`: a number that rises every period, and behind it the few clusters that have been silent for longer than
-//!   is usual, each with its milliseconds
+//! - `agents/REPLICA` lists the clusters with a recent heartbeat, one per line. It is written when the list changes.
+//! - `beat/REPLICA` holds a counter that increases every period, followed by the few clusters whose heartbeat is older than
+//!   usual, each with its age in milliseconds.
 //!
-//! So a fleet's heartbeats cost one small write a period and replica, however many agents there are.
+//! Heartbeats thus cost one small write per period and replica, whatever the number of agents.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -24,23 +24,23 @@ use crate::clock::Stopwatch;
 const AGENTS: &str = "agents/";
 const BEAT: &str = "beat/";
 
-/// A name that no other replica has, nor this one after a restart: machines may well have the same host name.
+/// Returns a name that is unique across replicas and restarts. Host names are not used, because machines may share one.
 pub fn replica_name() -> Arc<str> {
     uuid::Uuid::new_v4().simple().to_string().into()
 }
 
-/// How often a replica tells, and what is silence to it.
+/// The relay's period and heartbeat age thresholds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pace {
     pub period: Duration,
-    /// Who was heard within this time is not named in a beat, and taken for heard so long ago.
+    /// A cluster with a heartbeat up to this old is omitted from the beat notice, and the leader assumes exactly this age.
     usual: Duration,
-    /// Who was not heard for so long has gone elsewhere, or for good.
+    /// A cluster with an older heartbeat has moved to another replica or stopped, and is dropped from the list.
     gone: Duration,
 }
 
 impl Pace {
-    /// An agent renews its lease four times in a grace period. What is usual and a period together leave time to judge.
+    /// Derives the timing from the grace period. An agent sends four heartbeats in it, and `usual_age + period` is far less.
     pub fn of(knobs: &Knobs) -> Self {
         Self {
             period: knobs.grace / 8,
@@ -50,7 +50,7 @@ impl Pace {
     }
 }
 
-/// Whom a replica hears.
+/// The last heartbeat of each cluster that is connected to this replica.
 #[derive(Debug, Default)]
 struct Heard(BTreeMap<Arc<str>, Monotonic>);
 
@@ -74,7 +74,7 @@ impl Heard {
         for (cluster, at) in &self.0 {
             let silence = now.saturating_sub(*at);
             if silence > pace.usual {
-                // Writing into a string does not fail.
+                // Writing to a `String` cannot fail.
                 let _ = writeln!(text, "{cluster} {}", silence.as_millis());
             }
         }
@@ -82,7 +82,7 @@ impl Heard {
     }
 }
 
-/// Tells whoever leads whom this process hears, for as long as it is not stopped.
+/// Publishes this replica's heartbeats for the leader until the future is dropped.
 pub async fn tell(
     store: &Store,
     replica: &str,
@@ -117,16 +117,16 @@ pub async fn tell(
             }
             failed => failed,
         };
-        // The leader gives time to the agents of one that has told before.
+        // The leader extends the grace period of a replica's agents if that replica has published before.
         let is_known = standing.iter().any(|(name, _)| **name == *beat);
         isolation.set_mute(told.is_err() && !is_known);
         if let Err(error) = told {
-            tracing::warn!(%error, "cannot tell the leader whom this replica hears");
+            tracing::warn!(%error, "failed to relay heartbeats to the leader");
         }
     }
 }
 
-/// What the one that leads has taken over from the others.
+/// The leader's record of the notices that it has read from the other replicas.
 #[derive(Debug, Default)]
 pub struct Relayed(HashMap<Arc<str>, Replica>);
 
@@ -134,14 +134,14 @@ pub struct Relayed(HashMap<Arc<str>, Replica>);
 struct Replica {
     beat: Bytes,
     agents: Bytes,
-    /// When the last beat was seen.
+    /// When the leader last saw the beat notice change.
     told: Monotonic,
 }
 
 impl Relayed {
-    /// Who was heard elsewhere since the last call, and when. The clusters of a replica that is gone count as heard now: their
-    /// agents get the time to connect to another one. So do those of one that is there and cannot tell, for etcd takes its
-    /// lease's renewal and not what it writes: nothing is known of them. What `own` told before it led is over.
+    /// Returns the heartbeats that other replicas have relayed since the last call. The clusters of a replica that is gone get a
+    /// heartbeat at `now`, so their agents have time to reconnect. So do those of a replica whose notices stall because etcd
+    /// renews its lease but rejects its writes. Notices that `own` published before it became leader are ignored.
     pub fn take(
         &mut self,
         own: &str,
@@ -212,7 +212,7 @@ mod tests {
         Pace::of(&Knobs::default())
     }
 
-    /// What one replica posts at a time.
+    /// Returns the notices that a replica publishes at `now`.
     fn notices(heard: &Heard, count: u64, now: Monotonic) -> Vec<(Arc<str>, Bytes)> {
         vec![
             ("agents/r1".into(), heard.agents().into()),
@@ -243,17 +243,17 @@ mod tests {
         );
         let mut relayed = Relayed::default();
         let first = notices(&heard, 1, s(102));
-        // The leader's clock is another one.
+        // The leader has a different monotonic clock.
         let mut taken = relayed.take("me", &first, s(1000), &pace());
         taken.sort();
         assert_eq!(
             taken,
             [("a".into(), s(988)), ("b".into(), s(978))],
-            "a as long ago as is usual at most, b exactly"
+            "a gets the usual age, b its exact age"
         );
         assert!(
             relayed.take("me", &first, s(1001), &pace()).is_empty(),
-            "no beat since"
+            "no new notice"
         );
         let mut taken = relayed.take("me", &[], s(1005), &pace());
         taken.sort();
@@ -261,8 +261,7 @@ mod tests {
         assert!(relayed.take("me", &[], s(1006), &pace()).is_empty(), "once");
     }
 
-    /// Regression: while etcd had no room left the beats stopped, and all who talked to other replicas were called Unknown as
-    /// soon as it had.
+    /// Notices stall while etcd is out of space. The clusters of other replicas must not become Unknown when etcd recovers.
     #[test]
     fn nobody_is_blamed_for_a_replica_that_cannot_write() {
         let mut heard = Heard::default();
@@ -282,7 +281,7 @@ mod tests {
         assert!(relayed.take("me", &next, s(502), &pace()).is_empty());
     }
 
-    /// It would hear of its own agents for ever what it told when it followed.
+    /// Otherwise the stale notices from its time as a follower would keep its clusters alive forever.
     #[test]
     fn who_leads_does_not_listen_to_itself() {
         let mut heard = Heard::default();
@@ -295,8 +294,7 @@ mod tests {
         assert_eq!(relayed.take("r2", &standing, s(200), &pace()).len(), 1);
     }
 
-    /// Regression: replicas on machines of the same host name wrote over each other's notices, and all who talked to those that
-    /// did not lead were called Unknown.
+    /// Replicas with the same name would overwrite each other's notices, and the clusters of followers would become Unknown.
     #[test]
     fn no_two_replicas_have_the_same_name() {
         assert_ne!(replica_name(), replica_name());
@@ -305,7 +303,7 @@ mod tests {
     #[test]
     fn who_is_heard_elsewhere_is_never_overdue_for_that() {
         let (knobs, pace) = (Knobs::default(), pace());
-        // Heard as long ago as is usual, and told of one beat that was missed.
+        // The worst case is a heartbeat of the usual age and one missed notice.
         assert!(pace.usual + pace.period * 2 + knobs.period < knobs.grace);
         // An agent renews every 10 s by default.
         assert!(pace.usual > s(10));

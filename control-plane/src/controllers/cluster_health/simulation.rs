@@ -1,10 +1,10 @@
-//! Runs of the monitor's rules in simulated time: agents crash, lose the network, restart and step their clocks; the
-//! control plane is paused and restarted. Two things hold in every schedule:
+//! A property test of the monitor's rules in simulated time. Agents crash, are partitioned, restart and step their clocks, and
+//! the control plane is paused and restarted. Two invariants hold in every schedule:
 //!
-//! 1. a cluster that was silent for grace + period + 1 s, while the control plane ran, is Unknown; so is one that posted no
-//!    status for the startup grace and as much. While every beat is late, that may take half as long again;
-//! 2. a cluster that was heard within the grace period never is made Unknown; pauses count towards it with a beat and the
-//!    tolerance at most.
+//! 1. A cluster is Unknown after grace + period + 1 s of control plane run time without a heartbeat. The same holds, with the
+//!    startup grace, for a cluster that has posted no status. While every tick is late, this may take 50% longer.
+//! 2. A cluster with a heartbeat within the grace period is never set to Unknown. Each pause adds at most one tick plus the
+//!    tolerance to its heartbeat age.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,10 +20,10 @@ use super::{
 };
 use crate::cache::readiness::{Mode, Ready, Standing};
 
-/// Steps of the world, in milliseconds.
+/// The simulation's time step, in milliseconds.
 const TICK: u64 = 250;
 const BEAT: Duration = Duration::from_millis(500);
-/// Between two beats of a control plane that is too slow. Each counts 1.5 s in the long run.
+/// The milliseconds between two ticks of an overloaded monitor. In the long run, each counts as 1.5 s.
 const SLOW_BEAT: u64 = 2_250;
 const CLUSTERS: usize = 3;
 const KNOBS: Knobs = Knobs {
@@ -34,23 +34,23 @@ const KNOBS: Knobs = Knobs {
 
 #[derive(Clone, Debug)]
 enum Disturbance {
-    /// The agent is gone for so many milliseconds.
+    /// The agent is down for `lasts` milliseconds.
     Crash { cluster: usize, lasts: u64 },
-    /// Its words do not arrive for so long.
+    /// The agent's requests are lost.
     Partition { cluster: usize, lasts: u64 },
-    /// Its clock jumps; what it writes into the lease jumps with it.
+    /// The agent's clock jumps, and so does the time that it writes into its Lease.
     ClockStep { cluster: usize },
-    /// Its status is posted (True or False).
+    /// The agent posts a status of True or False.
     Status { cluster: usize, ready: bool },
-    /// The control plane is stopped for so long and goes on (a stopped process, a stalled machine).
+    /// The control plane is suspended and then resumes, like a stopped process or a stalled machine.
     Pause { lasts: u64 },
-    /// The control plane is gone for so long and starts with empty memory.
+    /// The control plane is down and then starts with empty memory.
     Restart { lasts: u64 },
-    /// The cluster is registered anew under the same name.
+    /// The cluster is registered again under the same name.
     Replaced { cluster: usize },
-    /// Its agent renews the lease and posts no status for so long.
+    /// The agent renews its Lease but posts no status.
     Mute { cluster: usize, lasts: u64 },
-    /// Every beat of the control plane is late for so long.
+    /// Every tick of the monitor is late.
     Slow { lasts: u64 },
 }
 
@@ -82,20 +82,20 @@ struct Agent {
     cut_until: u64,
     mute_until: u64,
     next_renewal: u64,
-    /// Milliseconds of the control plane running since it last heard this cluster, or since its last start.
+    /// The control plane's run time in milliseconds since this cluster's last heartbeat, or since its own last start.
     silent: u64,
-    /// Pauses of the control plane in that time.
+    /// The number of control plane pauses in that time.
     pauses: u32,
-    /// Milliseconds of the control plane running since it knows this cluster, in its present run.
+    /// The control plane's run time in milliseconds since it first saw this cluster after its last start.
     known: u64,
-    /// Milliseconds in which every beat was late, and how often that began: since it was last heard, and since it is
-    /// known.
+    /// The milliseconds during which every tick was late. Here and in `slow_periods`, index 0 counts from the last heartbeat
+    /// and index 1 from when the cluster became known.
     slow: [u64; 2],
     spells: [u32; 2],
 }
 
 impl Agent {
-    /// The control plane begins to count.
+    /// Restarts all counters, as when the control plane first sees the cluster.
     fn reset(&mut self) {
         self.heard();
         self.known = 0;
@@ -119,7 +119,7 @@ struct World {
     next_pass: u64,
     stopped_until: u64,
     slow_until: u64,
-    /// Words that arrived while the control plane was stopped wait in its sockets.
+    /// Requests that arrived while the control plane was suspended and wait in its sockets.
     queued: Vec<(usize, Option<bool>)>,
 }
 
@@ -163,7 +163,7 @@ impl World {
         world
     }
 
-    /// What the control plane does when it starts: reads the store.
+    /// Starts the control plane, which reads all clusters from the store.
     fn start(&mut self) {
         self.ledger = Ledger::new(BEAT);
         self.ledger.advance(ms(self.now));
@@ -204,7 +204,7 @@ impl World {
             Disturbance::Partition { cluster, lasts } => {
                 self.agents[cluster].cut_until = self.now + lasts;
             }
-            // The ledger is not shown the agents' clocks, so there is nothing to step. The renewal counts as any other.
+            // The tracker never reads an agent's clock, so this is an ordinary renewal.
             Disturbance::ClockStep { cluster } => self.agents[cluster].next_renewal = self.now,
             Disturbance::Status { cluster, ready } => {
                 let agent = &self.agents[cluster];
@@ -250,7 +250,7 @@ impl World {
             if self.now >= agent.next_renewal {
                 agent.next_renewal = self.now + 10_000;
                 if self.now >= agent.down_until.max(agent.cut_until) {
-                    // An agent that comes back posts its status; only that clears Unknown.
+                    // An agent that reconnects posts its status, which is the only way to clear Unknown.
                     let posts = self.now >= agent.mute_until;
                     let news = matches!(agent.ready, Ready::Unknown | Ready::Never);
                     let status = (posts && news).then_some(true);
@@ -290,7 +290,7 @@ impl World {
                 .agents
                 .iter()
                 .position(|agent| agent.name == overdue.cluster)
-                .expect("only clusters are judged");
+                .expect("a known cluster");
             let agent = &self.agents[index];
             let (waited, grace) = match agent.ready {
                 Ready::Never => (agent.known, KNOBS.startup_grace),
@@ -299,7 +299,7 @@ impl World {
             let silent = ms(waited) + (BEAT + TOLERANCE) * agent.pauses;
             prop_assert!(
                 silent >= grace,
-                "{} is made Unknown after {silent:?} of silence",
+                "{} was set to Unknown at a heartbeat age of {silent:?}",
                 overdue.cluster
             );
             self.agents[index].ready = Ready::Unknown;
@@ -314,7 +314,7 @@ impl World {
                 Ready::Never => (agent.known, KNOBS.startup_grace, 1),
                 _ => (agent.silent, KNOBS.grace, 0),
             };
-            // A late beat counts with two thirds; the first ones of a spell with less; and a pass may wait for one.
+            // A late tick counts two thirds of its length, the first ones of a slow period less, and a check may wait for one.
             let late = match agent.slow[of] {
                 0 => Duration::ZERO,
                 slow => ms(slow / 3 + SLOW_BEAT) + TOLERANCE * PAUSES * agent.spells[of],
@@ -322,7 +322,7 @@ impl World {
             let bound = grace + KNOBS.period + Duration::from_secs(1) + late;
             prop_assert!(
                 agent.ready == Ready::Unknown || ms(waited) <= bound,
-                "{} is {:?} after {waited} ms of silence",
+                "{} is {:?} after {waited} ms without a heartbeat",
                 agent.name,
                 agent.ready
             );

@@ -1,4 +1,4 @@
-//! Who was heard when, by the control plane's own clock.
+//! Tracks each cluster's heartbeat age on the control plane's own clock.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -7,61 +7,61 @@ use jiff::Timestamp;
 use super::evaluate::{Knobs, Silence, judge};
 use crate::cache::readiness::{Mode, Ready, Standing};
 
-/// A reading of the monotonic clock, since an origin that is the same for the life of the process.
+/// A reading of the monotonic clock, relative to an origin that is fixed for the life of the process.
 pub type Monotonic = Duration;
 
-/// How late a beat may be without being a pause: what a busy machine does every now and then.
+/// How late a tick may be without counting as a pause. A busy machine often causes such delays.
 pub const TOLERANCE: Duration = Duration::from_secs(1);
-/// How many late beats in a row are pauses. A process whose every beat is late runs, and slowly: it cannot put its
-/// verdicts off for ever.
+/// The number of consecutive late ticks that count as pauses. A process whose ticks are all late is slow, not paused, and must
+/// not postpone failure detection forever.
 pub const PAUSES: u32 = 3;
 
 #[derive(Debug)]
 struct Entry {
     standing: Standing,
-    /// On the charged clock: since when this run knows it.
+    /// The run time at which the tracker first saw the cluster.
     known_since: Duration,
-    /// On the charged clock: when it was last heard in this run, or when its first grace period in this run began.
+    /// The run time of the last heartbeat, or of the start of the first grace period.
     silent_since: Duration,
-    /// The wall clock when it was last heard, in this run or before; for people, never for a verdict.
+    /// The wall-clock time of the last heartbeat, possibly from a checkpoint. It is used only in messages.
     heard: Option<Timestamp>,
 }
 
-/// One cluster that has to be called Unknown.
+/// A cluster that must be set to Unknown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Overdue {
     pub cluster: Arc<str>,
     pub verdict: Silence,
-    /// How long it was silent in this run, pauses of the control plane not counted.
+    /// The run time since the last heartbeat, which excludes pauses of the control plane.
     pub silence: Duration,
-    /// The wall clock when it was last heard, if it ever was.
+    /// The wall-clock time of the last heartbeat, if there has been one.
     pub heard: Option<Timestamp>,
 }
 
-/// The memory of the monitor.
+/// The heartbeat age of every cluster.
 ///
-/// Silence is counted on the *charged clock*. The loop advances it at every beat, by the time since the beat before. A
-/// beat that is late by more than a [`TOLERANCE`] tells of a pause of the control plane itself (a stopped process, a
-/// stalled machine): it counts as if it had been on time, so the pause is charged to nobody. After [`PAUSES`] of them in
-/// a row each counts with the tolerance too: verdicts of an overloaded control plane come later, and they come. The
-/// agents' clocks decide nothing; neither does the wall clock.
+/// Ages are measured in *run time*, a clock that the monitor advances at every tick by the time since the previous tick. A tick
+/// that is more than [`TOLERANCE`] late indicates that the control plane was paused (a stopped process or a stalled machine). It
+/// counts as a punctual tick, so the pause ages no heartbeat. After [`MAX_CONSECUTIVE_PAUSES`] such ticks, each further one also
+/// counts the tolerance, so an overloaded control plane detects failures late but does detect them. Neither the agents' clocks
+/// nor the wall clock affect the result.
 #[derive(Debug)]
 pub struct Ledger {
-    /// The time between two beats that are on time.
+    /// The expected interval between two ticks.
     beat: Duration,
-    /// The charged clock at the last beat.
+    /// The run time at the last tick.
     charged: Duration,
-    /// The monotonic clock at the last beat.
+    /// The monotonic time of the last tick.
     beaten: Option<Monotonic>,
-    /// The pause that was left out at the last beat.
+    /// The time that the last tick excluded as a pause.
     pause: Duration,
-    /// How many beats in a row were late.
+    /// The number of consecutive late ticks.
     late: u32,
     entries: HashMap<Arc<str>, Entry>,
 }
 
 impl Ledger {
-    /// An empty one, that will be advanced every `beat`.
+    /// Creates an empty tracker that expects to be advanced every `tick_interval`.
     pub fn new(beat: Duration) -> Self {
         Self {
             beat,
@@ -73,7 +73,7 @@ impl Ledger {
         }
     }
 
-    /// Moves the charged clock. Returns by how much this beat is late.
+    /// Advances the run time. Returns how late this tick is.
     pub fn advance(&mut self, now: Monotonic) -> Duration {
         let gap = self
             .beaten
@@ -91,13 +91,13 @@ impl Ledger {
         gap.saturating_sub(self.beat)
     }
 
-    /// The pause of the control plane that the last beat told of; zero when it was on time.
+    /// Returns the pause that the last tick detected, or zero if that tick was on time.
     pub fn pause(&self) -> Duration {
         self.pause
     }
 
-    /// A cluster as it stands in the store. A new one, or one of the same name with another uid, begins a grace period.
-    /// `now` is the monotonic clock; `heard` what a checkpoint says.
+    /// Records a cluster's stored state. A new cluster, or a new UID under the same name, starts a grace period.
+    /// `last_heartbeat` comes from the checkpoint.
     pub fn observe(
         &mut self,
         cluster: &Arc<str>,
@@ -124,7 +124,7 @@ impl Ledger {
         self.entries.remove(cluster);
     }
 
-    /// A cluster was heard at `at`. A name that is no cluster's is ignored.
+    /// Records a heartbeat that arrived at `at`. Unknown cluster names are ignored.
     pub fn hear(&mut self, cluster: &str, at: Monotonic, wall: Timestamp) {
         let charged = self.charged_at(at);
         if let Some(entry) = self.entries.get_mut(cluster) {
@@ -133,8 +133,8 @@ impl Ledger {
         }
     }
 
-    /// The charged clock at a moment near the last beat. Before it, a pause may lie between the moment and the beat; it
-    /// is taken off, in favour of the cluster. Behind it, no more counts than the next beat may count.
+    /// Converts a monotonic time near the last tick to run time. For an earlier time, the last pause is deducted in the cluster's
+    /// favour. For a later time, the difference is capped at what the next tick can count.
     fn charged_at(&self, at: Monotonic) -> Duration {
         let Some(beaten) = self.beaten else {
             return self.charged;
@@ -146,7 +146,7 @@ impl Ledger {
         self.charged.saturating_sub(before)
     }
 
-    /// Whether one cluster has to be called Unknown now, as of the last beat.
+    /// Returns the details if the cluster is overdue as of the last tick.
     pub fn verdict(&self, cluster: &Arc<str>, knobs: &Knobs) -> Option<Overdue> {
         let entry = self.entries.get(cluster)?;
         let silence = self.charged.saturating_sub(entry.silent_since);
@@ -160,7 +160,7 @@ impl Ledger {
         })
     }
 
-    /// Everybody who has to be called Unknown now, as of the last beat, in the order of their names.
+    /// Returns all clusters that are overdue as of the last tick, sorted by name.
     pub fn overdue(&self, knobs: &Knobs) -> Vec<Overdue> {
         let mut overdue = self
             .entries
@@ -171,12 +171,12 @@ impl Ledger {
         overdue
     }
 
-    /// The wall clock when a cluster was last heard.
+    /// Returns the wall-clock time of a cluster's last heartbeat.
     pub fn heard(&self, cluster: &str) -> Option<Timestamp> {
         self.entries.get(cluster)?.heard
     }
 
-    /// How many clusters there are of each Ready status, and the longest silence of one that is judged by it.
+    /// Counts the clusters by Ready status and finds the highest heartbeat age of a pull-mode cluster.
     pub fn tally(&self) -> Tally {
         let mut tally = Tally::default();
         for entry in self.entries.values() {
@@ -194,7 +194,7 @@ impl Ledger {
         tally
     }
 
-    /// The times last heard, for the checkpoint, in the order of the names.
+    /// Returns the last heartbeat times for the checkpoint, sorted by cluster name.
     pub fn times_heard(&self) -> Vec<(Arc<str>, Timestamp)> {
         let mut times = self
             .entries
@@ -206,7 +206,7 @@ impl Ledger {
     }
 }
 
-/// The fleet in numbers.
+/// The number of clusters with each Ready status, and the highest heartbeat age.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     pub never: u64,
@@ -242,7 +242,7 @@ mod tests {
         Timestamp::from_second(1_700_000_000 + i64::try_from(seconds).unwrap()).unwrap()
     }
 
-    /// Passes every 5 s from `from` to `to`; the second at which the cluster is first overdue.
+    /// Ticks every 5 s from `from` to `to`, and returns the first second at which a cluster is overdue.
     fn first_overdue(ledger: &mut Ledger, from: u64, to: u64) -> Option<u64> {
         (from..=to).step_by(5).find(|&second| {
             ledger.advance(s(second));
@@ -283,7 +283,7 @@ mod tests {
         }
         assert_eq!(first_overdue(&mut ledger, 65, 200), Some(65));
         assert_eq!(ledger.overdue(&KNOBS)[0].verdict, Silence::NeverUpdated);
-        // Its first status ends that, and from then on its silence counts.
+        // The first status ends the startup grace period, and heartbeat age applies from then on.
         ledger.observe(&Arc::from("m1"), standing(Ready::True), s(65), None);
         assert!(ledger.overdue(&KNOBS).is_empty());
     }
@@ -298,7 +298,7 @@ mod tests {
             ledger.advance(s(second));
             !ledger.overdue(&KNOBS).is_empty()
         });
-        // Three beats count 0.5 s, the further ones 1.5 s, until they are 40 s.
+        // The first three ticks count 0.5 s each and the later ones 1.5 s, until the total exceeds 40 s.
         assert_eq!(overdue, Some(58));
     }
 
@@ -309,7 +309,7 @@ mod tests {
         ledger.observe(&Arc::from("m1"), standing(Ready::True), s(0), None);
         ledger.advance(s(5));
         ledger.hear("m1", s(7), wall(7));
-        // Stopped from 8 to 308: the pass of 10 comes at 308.
+        // The process is stopped from 8 s to 308 s, so the tick that was due at 10 s comes at 308 s.
         let late = ledger.advance(s(308));
         assert_eq!(late, s(298));
         assert!(ledger.overdue(&KNOBS).is_empty());

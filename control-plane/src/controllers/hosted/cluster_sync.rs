@@ -1,5 +1,5 @@
-//! A HostedCluster and the Cluster of the same name are shown as one: what is to be seen of the first is written on the
-//! second, as annotations that `kubectl get clusters -o wide` prints.
+//! Copies a HostedCluster's provider, version and phase to the Cluster of the same name, as annotations that
+//! `kubectl get clusters -o wide` prints.
 
 use std::sync::Arc;
 
@@ -15,10 +15,10 @@ use serde_json::{Map, Value, json};
 
 use crate::cache::fleet::Fleet;
 
-/// Clusters that are written at a time.
+/// The number of Clusters that are patched concurrently.
 const CONCURRENCY: usize = 8;
 
-/// Writes on Clusters what is known of their HostedClusters.
+/// The controller that annotates each Cluster with the state of its HostedCluster.
 pub struct Joined {
     pub store: Store,
     pub client: Client,
@@ -27,7 +27,7 @@ pub struct Joined {
     pub fleet: Arc<Fleet>,
 }
 
-/// The annotations that a Cluster is to have. All are null without a HostedCluster.
+/// Returns the annotations that a Cluster should have. Without a HostedCluster, all values are null.
 fn wanted(hosted: Option<&Value>) -> Value {
     let config = hosted.and_then(|hosted| Provider::of(&hosted["spec"]));
     let status = hosted.map(|hosted| &hosted["status"]);
@@ -42,8 +42,8 @@ fn wanted(hosted: Option<&Value>) -> Value {
     })
 }
 
-/// The annotations of a Cluster. All of it is eight kilobytes and ten times as much when it is decoded, and there is a turn for each of
-/// a whole fleet.
+/// A Cluster of which only the annotations are decoded. A whole Cluster is 8 kB of JSON and ten times that when decoded, and
+/// every cluster in the fleet is reconciled.
 #[derive(Deserialize)]
 struct Seen {
     metadata: Metadata,
@@ -54,7 +54,7 @@ struct Metadata {
     annotations: Option<Map<String, Value>>,
 }
 
-/// What of the wanted annotations a Cluster, in JSON, does not have yet; `None`: all is so.
+/// Returns a merge patch with the desired annotations that differ from those in a Cluster's JSON, or `None` if none do.
 fn missing(cluster: &[u8], wanted: Value) -> Option<Value> {
     let seen: Seen = serde_json::from_slice(cluster).ok()?;
     let standing = seen.metadata.annotations.unwrap_or_default();
@@ -95,10 +95,10 @@ impl evenkeel_runtime::Controller for Joined {
         };
         match self.write(&name, &patch).await {
             Ok(()) => ReconcileResult::Done,
-            // It went, which marks it.
+            // The Cluster was deleted in the meantime.
             Err(failure) if failure.code.as_u16() == 404 => ReconcileResult::Done,
             Err(failure) => {
-                tracing::warn!(cluster = %name, error = %failure.message, "cannot show a hosted cluster");
+                tracing::warn!(cluster = %name, error = %failure.message, "failed to annotate Cluster with the state of its HostedCluster");
                 ReconcileResult::Failed
             }
         }
@@ -138,7 +138,7 @@ mod tests {
                 json!({"a": "b"}),
                 Some(all.clone()),
             ),
-            ("it is there", Some(&hosted), all.clone(), None),
+            ("unchanged", Some(&hosted), all.clone(), None),
             (
                 "an upgrade",
                 Some(&hosted),

@@ -1,4 +1,4 @@
-//! Gives every hosted cluster its turns.
+//! The HostedCluster controller: decides when each cluster is reconciled, runs the reconcile, and records its events.
 
 use std::{sync::Arc, time::Duration};
 
@@ -29,21 +29,21 @@ use super::{
 };
 use crate::controllers::event::Note;
 
-/// For everything that a turn does. Each call of a cloud has a deadline of its own; this is for their sum, and for writes.
+/// The timeout of a whole reconcile, including its writes. Each cloud call also has its own timeout.
 const LONGEST: Duration = Duration::from_mins(5);
-/// Between the end of a turn and the next one of the same cluster that the first one asked for.
+/// The minimum delay before a requeue that a reconcile requests.
 const SHORTEST: Duration = Duration::from_secs(1);
-/// After a turn that could not be finished.
+/// The requeue delay after a reconcile that could not finish.
 const AFTER_FAILURE: Duration = Duration::from_secs(30);
-/// The longest that a cloud's Retry-After holds a cluster back.
+/// The cap on a cloud's `Retry-After`.
 const LONGEST_ASKED: Duration = Duration::from_mins(15);
-/// When a credential is asked with again that was refused: clouds need minutes to know a new one. After that, nobody asks until its
-/// Secret changes.
+/// The retry delays for a rejected credential, because a new one takes minutes to propagate in a cloud. After these retries,
+/// the controller waits for the Secret to change.
 const UNKNOWN_YET: [Duration; 2] = [Duration::from_mins(1), Duration::from_mins(5)];
-/// Events of one turn; what is left over is told in the last one.
+/// The maximum number of events per reconcile. The last one says how many more were omitted.
 const EVENTS: usize = 20;
 
-/// Sees to hosted clusters.
+/// Reconciles HostedClusters with their clouds.
 pub struct Controller {
     pub store: Store,
     pub client: Client,
@@ -52,7 +52,7 @@ pub struct Controller {
     pub secrets: Arc<Kind>,
     pub clouds: Arc<dyn Clouds>,
     pub clock: Clock,
-    /// Between two readings of a cluster's cloud.
+    /// The interval between two refreshes of a cluster from its cloud.
     pub interval: Duration,
     pub metrics: Metrics,
     pub standings: Arc<Standings>,
@@ -60,7 +60,7 @@ pub struct Controller {
     pub installer: Installer,
 }
 
-/// A cluster whose turn it may be.
+/// A HostedCluster and its related state, as read at the start of a reconcile.
 struct Look {
     object: Value,
     place: Place,
@@ -76,12 +76,12 @@ impl Look {
     }
 }
 
-/// How a turn went, beside what it wrote.
+/// The result of one reconcile attempt.
 struct Went {
     turn: reconcile::Turn,
     ended: Result<(), WriteError>,
     notes: Notes,
-    /// The object as it was written last.
+    /// The object as last written, if it was written.
     left: Option<Value>,
 }
 
@@ -130,7 +130,7 @@ impl evenkeel_runtime::Controller for Controller {
         let Some(_permit) = self.accounts.enter(&account, look.standing.slow).await else {
             return ReconcileResult::Done;
         };
-        // It may have taken a while.
+        // The wait for a permit can be long, so read the cluster again.
         let Some(look) = self.look(&name) else {
             return ReconcileResult::Done;
         };
@@ -148,13 +148,13 @@ impl evenkeel_runtime::Controller for Controller {
 }
 
 impl Controller {
-    /// Takes note of a cluster; its name, unless it cannot be read.
+    /// Records a cluster in the state table. Returns its name, or `None` if it cannot be decoded.
     fn put(&self, object: &Object) -> Option<Arc<str>> {
         let name: Arc<str> = object.key.name().into();
         let value = serde_json::from_slice::<Value>(&object.json).ok();
         let read = value.and_then(|value| Some((Place::of(&value)?, value)));
         let Some((place, value)) = read else {
-            tracing::warn!(hosted = %name, "a hosted cluster cannot be read and is left alone");
+            tracing::warn!(hosted = %name, "failed to decode HostedCluster, ignoring it");
             self.standings.remove(&name);
             return None;
         };
@@ -194,7 +194,7 @@ impl Controller {
         })
     }
 
-    /// The turn itself; what comes back is remembered already.
+    /// Reconciles a cluster and installs its agent. Returns the new sync state, which it has already stored.
     async fn take(&self, name: &str, look: &Look) -> Standing {
         let now = (self.clock)();
         let notes = Arc::new(Mutex::new(Notes::default()));
@@ -212,7 +212,7 @@ impl Controller {
         if let Err(error) = &went.ended
             && *error != WriteError::Overtaken
         {
-            tracing::warn!(hosted = name, %error, "a hosted cluster's turn did not end well");
+            tracing::warn!(hosted = name, %error, "failed to reconcile HostedCluster");
         }
         let account = &look.place.account;
         if let Some(asked) = went.notes.throttled {
@@ -224,7 +224,7 @@ impl Controller {
                 hosted = name,
                 provider = look.place.provider.name(),
                 ?pause,
-                "throttled"
+                "throttled by the cloud, backing off for this account and region"
             );
         } else if went.notes.answered {
             self.accounts.answered(account);
@@ -268,7 +268,7 @@ impl Controller {
         let (turn, ended) = tokio::time::timeout(LONGEST, pass)
             .await
             .unwrap_or_else(|_| {
-                let words = format!("not done within {} s", LONGEST.as_secs());
+                let words = format!("timed out after {} s", LONGEST.as_secs());
                 (reconcile::Turn::default(), Err(WriteError::Failed(words)))
             });
         let notes = notes.lock().clone();
@@ -308,8 +308,8 @@ impl Controller {
         }))
     }
 
-    /// When a cluster has its next turn: at its slot, or sooner when the turn asked for that; never before the cloud wants
-    /// to be asked again.
+    /// Returns when a cluster is reconciled next: at its slot, or sooner if the reconcile requested it, but never before the
+    /// cloud's `Retry-After` has passed.
     fn next(&self, look: &Look, went: &Went, refusals: usize) -> Next {
         if refusals > 0 && look.place.secret.is_some() {
             let wait = UNKNOWN_YET.get(refusals - 1);
@@ -349,7 +349,7 @@ impl Controller {
             };
             let written = note.write(&self.client, &self.events, (self.clock)());
             if let Err(failure) = written.await {
-                tracing::warn!(hosted = name, reason = told.reason, error = %failure.message, "cannot write an event");
+                tracing::warn!(hosted = name, reason = told.reason, error = %failure.message, "failed to record event");
             }
         }
     }

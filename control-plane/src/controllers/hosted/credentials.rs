@@ -1,4 +1,4 @@
-//! The Secret that a config names, read anew for every turn: nothing of it is kept.
+//! Reads the cloud credential from the Secret that a HostedCluster names. It is read for every reconcile and never cached.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use evenkeel_store::{Key, Object, Resource};
 use serde::Deserialize;
 use serde_json::Value;
 
-/// `namespace:name` out of a config.
+/// A reference to a Secret, written as `namespace:name` in a provider config.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SecretName {
     pub namespace: String,
@@ -17,7 +17,7 @@ pub struct SecretName {
 }
 
 impl SecretName {
-    /// `None`: the config names none, and the identity of the surroundings counts.
+    /// Returns the Secret that a config names. `None` means that the control plane's ambient credentials are used.
     pub fn of(provider: Provider, config: &Value) -> Option<Self> {
         let text = config[provider.secret_field()].as_str()?;
         let (namespace, name) = text.split_once(':')?;
@@ -27,7 +27,7 @@ impl SecretName {
         })
     }
 
-    /// Its key in the store.
+    /// Returns the Secret's key in the store.
     pub fn key(&self) -> Key {
         Key::new(
             Resource::new("", "secrets"),
@@ -37,7 +37,7 @@ impl SecretName {
     }
 }
 
-/// The data of a Secret, decoded. What is wrong is said with the config's field, and with nothing of the data.
+/// Returns the decoded data of a Secret. An error names the config field and never includes any of the data.
 pub fn data(
     provider: Provider,
     name: &SecretName,
@@ -56,11 +56,11 @@ pub fn data(
     };
     let SecretName { namespace, name } = name;
     let Some(secret) = secret else {
-        let why = format!("there is no Secret {name} in namespace {namespace}");
+        let why = format!("Secret {name} not found in namespace {namespace}");
         return Err(refused("SecretNotFound", why));
     };
     let unreadable = || {
-        let why = format!("the Secret {name} in namespace {namespace} cannot be read");
+        let why = format!("failed to decode Secret {name} in namespace {namespace}");
         refused("SecretUnreadable", why)
     };
     let stored: Stored = serde_json::from_slice(&secret.json).map_err(|_| unreadable())?;
@@ -114,7 +114,7 @@ mod tests {
         assert_eq!(error.class, Class::Credentials);
         assert_eq!(
             error.to_string(),
-            "SecretNotFound: spec.eksConfig.amazonCredentialSecret: there is no Secret aws in namespace clouds"
+            "SecretNotFound: spec.eksConfig.amazonCredentialSecret: Secret aws not found in namespace clouds"
         );
     }
 }

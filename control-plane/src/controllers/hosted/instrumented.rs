@@ -1,5 +1,5 @@
-//! A cloud's client with a deadline on every call, whatever the client's own are; counted, and with a note of what
-//! matters to the turns that come.
+//! Wraps a cloud client to add a timeout to every call, record metrics, and collect the feedback that schedules later
+//! reconciles, such as throttling and rejected credentials.
 
 use std::{future::Future, sync::Arc, time::Duration};
 
@@ -14,27 +14,27 @@ use tokio::time::Instant;
 
 use super::metrics::Metrics;
 
-/// For one call. It may be many requests: lists are read to their end.
+/// The timeout of one call. A call may make many requests, because it reads every page of a list.
 pub const DEADLINE: Duration = Duration::from_mins(1);
 
-/// What a turn saw of its cloud.
+/// How the cloud responded during one reconcile.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Notes {
-    /// An answer came, whatever it was.
+    /// Whether any call finished before its timeout, successfully or not.
     pub answered: bool,
-    /// No answer came in time.
+    /// Whether any call timed out.
     pub timed_out: bool,
-    /// The cloud throttled, and perhaps said for how long.
+    /// Set if the cloud throttled a call. The inner value is its `Retry-After`, if it sent one.
     pub throttled: Option<Option<Duration>>,
-    /// The credential was refused.
+    /// Whether the cloud rejected the credential.
     pub refused: bool,
-    /// The cloud asked not to be asked before this.
+    /// The longest `Retry-After` of any response.
     pub retry_after: Option<Duration>,
-    /// The cluster was read.
+    /// Whether the cluster was read from the cloud.
     pub observed: bool,
 }
 
-/// The client of one turn.
+/// The cloud client for one reconcile.
 pub struct Watched {
     pub inner: Box<dyn Cloud>,
     pub provider: Provider,
@@ -43,7 +43,7 @@ pub struct Watched {
 }
 
 impl Watched {
-    /// `class`: what follows when there is no answer in time.
+    /// Runs one call. A timeout is reported as an error of `class`.
     async fn call<T>(
         &self,
         call: &'static str,
@@ -57,7 +57,7 @@ impl Watched {
             Err(CloudError {
                 class,
                 code: "timeout".into(),
-                message: format!("no answer within {} s", DEADLINE.as_secs()),
+                message: format!("no response within {} s", DEADLINE.as_secs()),
                 retry_after: None,
             })
         });
@@ -84,7 +84,7 @@ impl Watched {
     }
 }
 
-/// As metrics name it.
+/// Returns the `outcome` metric label for an error class.
 fn class_name(class: &Class) -> &'static str {
     match class {
         Class::Credentials => "credentials",

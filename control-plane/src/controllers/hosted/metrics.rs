@@ -1,4 +1,4 @@
-//! Hosted clusters in numbers, by provider.
+//! Metrics of hosted clusters, by provider.
 
 use std::{sync::Arc, time::Duration};
 
@@ -51,7 +51,7 @@ impl MetricConstructor<Histogram> for Latency {
     }
 }
 
-/// What turns count.
+/// The metrics that reconciles update.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     calls: Family<ByOutcome, Counter>,
@@ -72,27 +72,27 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// Registers them, and what is read from `standings` when it is asked for.
+    /// Registers these metrics and a collector that reads `states` at scrape time.
     pub fn register(&self, registry: &mut Registry, standings: Arc<Standings>, clock: Clock) {
         registry.register(
             "evenkeel_hosted_calls",
-            "Calls of clouds by how they ended; one call may be several requests",
+            "Cloud API calls by outcome; one call may make several HTTP requests",
             self.calls.clone(),
         );
         registry.register_with_unit(
             "evenkeel_hosted_call",
-            "How long calls of clouds take",
+            "Duration of cloud API calls",
             Unit::Seconds,
             self.latency.clone(),
         );
         registry.register(
             "evenkeel_hosted_throttles",
-            "Turns that a cloud throttled",
+            "Reconciles in which the cloud throttled a call",
             self.throttles.clone(),
         );
         registry.register(
             "evenkeel_hosted_events",
-            "What happened to hosted clusters, by reason: Adopted, Conflict, Pushed, PushSucceeded, PushFailed and others",
+            "Events about hosted clusters, by reason: Adopted, Conflict, Pushed, PushSucceeded, PushFailed and others",
             self.told.clone(),
         );
         registry.register_collector(Box::new(Fleet { standings, clock }));
@@ -130,7 +130,7 @@ impl Metrics {
     }
 }
 
-/// What is known of all clusters, summed up when it is asked for.
+/// Sums up the state of all hosted clusters at scrape time.
 struct Fleet {
     standings: Arc<Standings>,
     clock: Clock,
@@ -138,7 +138,7 @@ struct Fleet {
 
 impl std::fmt::Debug for Fleet {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Fleet").finish_non_exhaustive()
+        f.debug_struct("StateCollector").finish_non_exhaustive()
     }
 }
 
@@ -163,19 +163,19 @@ impl Collector for Fleet {
         let parts = [
             (
                 "evenkeel_hosted_clusters",
-                "Hosted clusters",
+                "Number of HostedClusters",
                 None,
                 clusters,
             ),
             (
                 "evenkeel_hosted_conflicts",
-                "Fields that config and cloud changed differently, and that are left alone",
+                "Fields that were changed to different values in the spec and in the cloud, and are not synced",
                 None,
                 conflicts,
             ),
             (
                 "evenkeel_hosted_oldest_refresh_age",
-                "How long ago the cluster was read that was read the longest ago; one that never was counts from when it was first seen",
+                "Longest time since any hosted cluster was read from its cloud, or since it was first seen if it was never read",
                 Some(Unit::Seconds),
                 ages,
             ),

@@ -1,16 +1,15 @@
-//! Drives the sync of hosted clusters: when each has its turn, with which credential, and what is told of it. What a turn
-//! does is in `evenkeel_hosted`; nothing here knows a cloud.
+//! Syncs hosted clusters: scheduling, credentials, rate limits and events. The reconcile logic is in `evenkeel_hosted`,
+//! and nothing here is specific to one cloud. See docs/concepts/hosted-clusters.md.
 //!
-//! - [`stagger`]: even turns over the interval (pure)
-//! - [`schedule`]: when one cluster is due (pure)
-//! - [`rate_limit`]: what keeps clusters of one account and region from crowding each other out
-//! - [`instrumented`]: a cloud's client with deadlines, counted
-//! - [`credentials`]: the Secret that a config names
-//! - [`writer`]: the object of a turn in the API
-//! - [`state`]: what is remembered between turns; [`metrics`]: the numbers
-//! - [`controller`]: ties them together; [`setup`]: starts it
-//! - [`cluster_sync`]: what is shown of a hosted cluster on the Cluster of the same name
-//! - [`install`]: brings the agent into it
+//! - [`stagger`] spreads refreshes evenly over the interval, and [`schedule`] decides when one cluster is due.
+//! - [`rate_limit`] limits the reconciles of each cloud account and region.
+//! - [`instrumented`] adds timeouts and [`metrics`] to a cloud client.
+//! - [`credentials`] reads the Secret that a config names.
+//! - [`writer`] writes a reconcile's changes through the API server.
+//! - [`state`] keeps each cluster's state between reconciles.
+//! - [`controller`] combines these, and [`setup`] starts it.
+//! - [`cluster_sync`] copies a HostedCluster's state to the Cluster of the same name.
+//! - [`install`] installs the agent.
 
 pub mod cluster_sync;
 pub mod controller;

@@ -1,6 +1,6 @@
-//! Clusters of one account in one region share the cloud's limits: so many of them have a turn at a time, turns begin at
-//! a bounded rate, and when the cloud throttles one, all of them pause. Those whose cloud did not answer in time share
-//! places of their own, so that they make nobody else wait.
+//! Rate limits per cloud account and region, whose clusters share the cloud's API quota. Reconciles are limited in concurrency
+//! and start rate, and when the cloud throttles one cluster, all of them back off. Clusters whose last reconcile timed out have a
+//! separate concurrency limit, so that they do not delay the others.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -14,31 +14,31 @@ use tokio::{
 
 use super::credentials::SecretName;
 
-/// Turns at a time in one account and region.
+/// The maximum number of concurrent reconciles per account and region.
 const PLACES: usize = 16;
-/// The same of clusters whose cloud did not answer in time.
+/// The separate limit for clusters whose last reconcile timed out.
 const SLOW_PLACES: usize = 4;
-/// Between the beginnings of two turns: 20 a second.
+/// The minimum time between the starts of two reconciles, which allows 20 per second.
 const SPACING: Duration = Duration::from_millis(50);
-/// The pause after the first throttling is up to this; it doubles with each.
+/// The upper bound of the first backoff. It doubles each time the cloud throttles again.
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
-/// The longest pause of our own.
+/// The cap on the exponential backoff.
 const LAST_PAUSE: Duration = Duration::from_mins(2);
-/// The longest that a cloud can make us wait by its Retry-After.
+/// The cap on a cloud's `Retry-After`.
 const LONGEST_ASKED: Duration = Duration::from_mins(15);
 
-/// What shares a cloud's limits: a credential in a region, and in GKE a project.
+/// The scope of a cloud's API quota: a credential and a region, plus the project in GKE.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Account {
     pub provider: Provider,
-    /// `None`: the identity of the surroundings.
+    /// The credential's Secret, or `None` for the control plane's ambient credentials.
     pub secret: Option<SecretName>,
     pub project: String,
     pub location: String,
 }
 
 impl Account {
-    /// Of a config.
+    /// Returns the account that a provider config uses.
     pub fn of(provider: Provider, config: &Value) -> Self {
         Self {
             provider,
@@ -49,7 +49,7 @@ impl Account {
     }
 }
 
-/// All accounts that have clusters with a turn.
+/// The rate limits of all accounts in use.
 #[derive(Debug, Default)]
 pub struct Accounts {
     limits: Mutex<HashMap<Account, Arc<Limits>>>,
@@ -64,11 +64,11 @@ struct Limits {
 
 #[derive(Debug, Default)]
 struct Pace {
-    /// The next turn begins at this moment at the earliest.
+    /// The earliest time at which the next reconcile may start.
     next: Option<Instant>,
-    /// Nobody has a turn before.
+    /// The end of the current backoff, before which no reconcile starts.
     paused: Option<Instant>,
-    /// Throttled answers in a row.
+    /// The number of consecutive times that the cloud has throttled.
     throttles: u32,
 }
 
@@ -78,7 +78,7 @@ impl Pace {
     }
 }
 
-/// A turn's place; free again when it is dropped.
+/// The permission to run one reconcile. Dropping it frees the concurrency slot.
 #[derive(Debug)]
 pub struct Permit {
     _place: OwnedSemaphorePermit,
@@ -91,7 +91,7 @@ impl Accounts {
         if let Some(known) = limits.get(account) {
             return Arc::clone(known);
         }
-        // Those of accounts that nobody uses any more.
+        // Drop the limits of accounts that are not in use.
         let now = Instant::now();
         limits
             .retain(|_, limits| Arc::strong_count(limits) > 1 || !limits.pace.lock().is_idle(now));
@@ -104,7 +104,7 @@ impl Accounts {
         new
     }
 
-    /// How long an account pauses yet.
+    /// Returns the remaining backoff of an account.
     pub fn pause(&self, account: &Account) -> Duration {
         let limits = self.limits.lock().get(account).cloned();
         let paused = limits.and_then(|limits| limits.pace.lock().paused);
@@ -113,7 +113,7 @@ impl Accounts {
         })
     }
 
-    /// Waits for a place, and for the moment to begin. `slow`: the cloud did not answer this cluster in time the last time.
+    /// Waits for a concurrency slot and for the rate limit. `slow` means that the cluster's last reconcile timed out.
     pub async fn enter(&self, account: &Account, slow: bool) -> Option<Permit> {
         let limits = self.limits(account);
         let places = if slow {
@@ -121,7 +121,7 @@ impl Accounts {
         } else {
             &limits.places
         };
-        // It is never closed; without it there would be no turn.
+        // The semaphore is never closed, so this does not fail.
         let place = Arc::clone(places).acquire_owned().await.ok()?;
         let begin = {
             let mut pace = limits.pace.lock();
@@ -137,13 +137,13 @@ impl Accounts {
         })
     }
 
-    /// The cloud throttled: everybody of the account pauses for a while that grows, drawn at random (`draw`, 0 to 1), and
-    /// for no less than what the cloud asks for.
+    /// Starts or extends the account's backoff after the cloud throttled, and returns its length. That is `retry_after` plus an
+    /// exponential delay scaled by `jitter`, a random number from 0 to 1.
     pub fn throttled(&self, account: &Account, asked: Option<Duration>, draw: f64) -> Duration {
         let limits = self.limits(account);
         let mut pace = limits.pace.lock();
         let now = Instant::now();
-        // Turns that were under way together are throttled together: that is once.
+        // Concurrent reconciles are throttled together, which counts as one time.
         if pace.paused.is_none_or(|until| until <= now) {
             pace.throttles = pace.throttles.saturating_add(1);
         }
@@ -156,7 +156,7 @@ impl Accounts {
         until.saturating_duration_since(now)
     }
 
-    /// The cloud answered without throttling.
+    /// Resets the exponential backoff after a response without throttling, unless a backoff is still in progress.
     pub fn answered(&self, account: &Account) {
         let limits = self.limits.lock().get(account).cloned();
         if let Some(limits) = limits {
@@ -196,7 +196,7 @@ mod tests {
             held.push(accounts.enter(&here, false).await);
         }
         let more = tokio::time::timeout(minute, accounts.enter(&here, false));
-        assert!(more.await.is_err(), "there are so many places");
+        assert!(more.await.is_err(), "concurrency is limited");
         let elsewhere = tokio::time::timeout(minute, accounts.enter(&there, false));
         assert!(elsewhere.await.is_ok(), "another region has its own");
         held.clear();
@@ -223,7 +223,7 @@ mod tests {
         assert_eq!(
             accounts.throttled(&here, None, 0.5),
             seconds(1),
-            "that is once"
+            "counted once"
         );
         assert_eq!(accounts.pause(&here), seconds(1));
         assert_eq!(accounts.pause(&there), Duration::ZERO);
@@ -243,6 +243,6 @@ mod tests {
         assert_eq!(accounts.throttled(&here, Some(day), 0.0), LONGEST_ASKED);
         tokio::time::advance(LONGEST_ASKED).await;
         accounts.answered(&here);
-        assert_eq!(accounts.throttled(&here, None, 1.0), FIRST_PAUSE, "anew");
+        assert_eq!(accounts.throttled(&here, None, 1.0), FIRST_PAUSE, "reset");
     }
 }

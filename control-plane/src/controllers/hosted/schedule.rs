@@ -1,4 +1,4 @@
-//! When one cluster is due.
+//! Decides when a HostedCluster is due for a reconcile, without I/O.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,8 +9,8 @@ use tokio::time::Instant;
 
 use super::{credentials::SecretName, rate_limit::Account};
 
-/// What of a HostedCluster, when it changes, asks for a turn at once. What a turn writes itself is no news: its facts are
-/// taken from what it left behind.
+/// The values whose change triggers an immediate reconcile. A reconcile's own writes trigger nothing, because these values are
+/// recorded from the object as it was last written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts {
     pub uid: Arc<str>,
@@ -19,14 +19,14 @@ pub struct Facts {
     pub refresh: Option<String>,
     /// The annotation [`ALLOW_LAST_POOL`].
     pub last_pool: Option<String>,
-    /// Being deleted.
+    /// Whether the object has a deletion timestamp.
     pub ending: bool,
-    /// The Secret that the config names, as it stands; `None`: it names none, or there is none.
+    /// The revision of the credential's Secret, or `None` if the config names none or it does not exist.
     pub secret: Option<Revision>,
 }
 
 impl Facts {
-    /// Of an object, with the revision of its Secret.
+    /// Reads the triggers from a HostedCluster and the revision of its Secret.
     pub fn of(object: &Value, secret: Option<Revision>) -> Self {
         let metadata = &object["metadata"];
         let annotation = |name: &str| metadata["annotations"][name].as_str().map(str::to_owned);
@@ -40,8 +40,8 @@ impl Facts {
         }
     }
 
-    /// Whether a run that knows nothing of the cluster yet has to look at it at once: it was edited, asked for or deleted
-    /// since its last decision, or it is open what became of an operation.
+    /// Returns whether a newly started controller must reconcile the cluster at once. It must if the cluster was edited, deleted
+    /// or annotated for a refresh since its last reconcile, or if an operation is unfinished or its effect is not yet visible.
     pub fn is_pending(&self, object: &Value) -> bool {
         let status = &object["status"];
         let operation = &status["operation"];
@@ -57,7 +57,7 @@ impl Facts {
     }
 }
 
-/// What is read of an object for its place among others.
+/// The provider, account and credential of a HostedCluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     pub provider: Provider,
@@ -66,7 +66,7 @@ pub struct Place {
 }
 
 impl Place {
-    /// `None`: the spec has no config, or several; validation keeps that out.
+    /// Returns `None` unless the spec has exactly one provider config, which validation ensures.
     pub fn of(object: &Value) -> Option<Self> {
         let (provider, config) = Provider::of(&object["spec"])?;
         Some(Self {
@@ -77,16 +77,16 @@ impl Place {
     }
 }
 
-/// When the next turn is.
+/// When a cluster is reconciled next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Then, unless something happens before.
+    /// At this time, unless a trigger changes earlier.
     At(Instant),
-    /// When something happens: the cloud refused the credential, and only another Secret or an edit changes that.
+    /// Only when a trigger changes. The cloud rejected the credential, and only a new Secret or an edit can fix that.
     WhenTold,
 }
 
-/// How long a turn has to wait; `None`: until something happens. `attempted` are the facts that the last turn went by.
+/// Returns the delay until the next reconcile, or `None` to wait for a change. `attempted` holds the last reconcile's triggers.
 pub fn wait(
     facts: &Facts,
     attempted: Option<&Facts>,
@@ -124,10 +124,10 @@ mod tests {
     fn what_a_new_run_looks_at_at_once() {
         let table = [
             ("nothing new", json!({}), false),
-            ("never decided", json!({"/status": null}), true),
+            ("never reconciled", json!({"/status": null}), true),
             ("edited", json!({"/metadata/generation": 4}), true),
             (
-                "asked for",
+                "refresh requested",
                 json!({"/metadata/annotations": {REFRESH: "b"}}),
                 true,
             ),
@@ -138,7 +138,7 @@ mod tests {
                 true,
             ),
             (
-                "an operation has to show",
+                "an operation is not yet visible",
                 json!({"/status/operation": {"outcome": "Succeeded"}}),
                 true,
             ),
@@ -211,7 +211,7 @@ mod tests {
             let next = Next::At(now + minute);
             assert_eq!(wait(facts, Some(&before), next, now), at, "{name}");
             let refused = wait(facts, Some(&before), Next::WhenTold, now);
-            assert_eq!(refused, told, "{name}, after a refusal");
+            assert_eq!(refused, told, "{name}, after a rejection");
         }
         assert_eq!(
             wait(&before, None, Next::At(now), now),

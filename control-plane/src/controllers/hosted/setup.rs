@@ -1,4 +1,4 @@
-//! Putting the parts together.
+//! Builds and starts the controllers for hosted clusters.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{cache::fleet::Fleet, clock, controllers::registration::FleetView};
 
-/// What metrics show of it. One for the whole life of a process, however often it begins and ends to lead.
+/// The metrics and the state that they report. They are registered once per process and outlive leadership terms.
 #[derive(Clone)]
 pub struct Shown {
     metrics: Metrics,
@@ -34,22 +34,22 @@ impl Shown {
     }
 }
 
-/// What the sync of hosted clusters is made of.
+/// The dependencies and settings of the controllers for hosted clusters.
 pub struct Hosting {
     pub store: Store,
     pub client: Client,
     pub fleet: Arc<Fleet>,
     pub joining: Arc<FleetView>,
     pub clouds: Arc<dyn Clouds>,
-    /// Between two readings of a cluster's cloud.
+    /// The interval between two refreshes of a cluster from its cloud.
     pub interval: Duration,
-    /// What agents run that are brought into clusters.
+    /// The container image of the agents that are installed.
     pub agent_image: String,
     pub shown: Shown,
 }
 
 impl Hosting {
-    /// Starts it; the name of the first kind that is not served.
+    /// Starts the controllers. The error is the name of the first kind that is not served.
     pub fn start(self, runtime: &Runtime) -> Result<(), &'static str> {
         let table = self.client.server().registry().table();
         let find = |group: &str, kind: &'static str| -> Result<Arc<Kind>, &'static str> {

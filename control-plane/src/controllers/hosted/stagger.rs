@@ -1,20 +1,20 @@
-//! Even turns over an interval. Places drawn at random are not even: of 2,000 clusters over 300 seconds some second would
-//! have more than twice its share. So clusters are put in an order that their uids decide, each gets an equal part of the
-//! interval, and its turn is somewhere in it, where its uid decides as well. A cluster that comes or goes moves every
-//! other by less than one part.
+//! Spreads refreshes evenly over an interval. Random offsets are uneven: with 2,000 clusters over 300 seconds, some second would
+//! get more than twice the mean. Clusters are therefore ordered by a hash of their UID, and each gets an equal slot of the
+//! interval. A second hash of the UID gives the offset within that slot. Adding or removing a cluster shifts every other
+//! cluster by less than one slot.
 
 use std::{sync::Arc, time::Duration};
 
 use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 
-/// The clusters in their order.
+/// The UIDs of all clusters, in hash order.
 #[derive(Debug, Default)]
 pub struct Slots {
     order: Vec<(u64, Arc<str>)>,
 }
 
-/// Two independent numbers out of a uid: where it stands, and where in its part its turn is.
+/// Returns two independent hashes of a UID: its sort key and its offset within its slot.
 fn draw(uid: &str) -> (u64, u64) {
     let digest = Sha256::digest(uid.as_bytes());
     let number = |range: std::ops::Range<usize>| {
@@ -26,7 +26,7 @@ fn draw(uid: &str) -> (u64, u64) {
 }
 
 impl Slots {
-    /// Adds a cluster; one that is there stays.
+    /// Adds a cluster, unless it is already present.
     pub fn put(&mut self, uid: &Arc<str>) {
         let entry = (draw(uid).0, Arc::clone(uid));
         if let Err(place) = self.order.binary_search(&entry) {
@@ -34,7 +34,7 @@ impl Slots {
         }
     }
 
-    /// Takes a cluster out.
+    /// Removes a cluster.
     pub fn remove(&mut self, uid: &Arc<str>) {
         let entry = (draw(uid).0, Arc::clone(uid));
         if let Ok(place) = self.order.binary_search(&entry) {
@@ -42,7 +42,7 @@ impl Slots {
         }
     }
 
-    /// When in each interval a cluster has its turn, from the interval's begin.
+    /// Returns the time of a cluster's refresh, relative to the start of each interval.
     pub fn offset(&self, uid: &Arc<str>, interval: Duration) -> Duration {
         let (key, jitter) = draw(uid);
         let entry = (key, Arc::clone(uid));
@@ -51,9 +51,9 @@ impl Slots {
         interval.mul_f64((rank as f64 + part) / self.order.len().max(1) as f64)
     }
 
-    /// How long until the next turn of a cluster. Intervals begin at the wall clock's round times, so that a restart moves
-    /// no turn. A turn that would come within a sixteenth of the interval is left out: clusters that come and go move the
-    /// slots a little, and nobody is to be read twice for that.
+    /// Returns the time until a cluster's next refresh. Intervals are aligned to the wall clock, so a restart shifts nothing. A
+    /// refresh that is due within a sixteenth of the interval is skipped: slots shift slightly as clusters are added and removed,
+    /// and that must not cause a second refresh.
     pub fn until(&self, uid: &Arc<str>, interval: Duration, now: Timestamp) -> Duration {
         let offset = self.offset(uid, interval).as_nanos();
         let length = interval.as_nanos().max(1);

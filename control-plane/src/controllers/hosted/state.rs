@@ -1,4 +1,4 @@
-//! What is remembered of clusters between their turns. A new run begins without it.
+//! The in-memory state of hosted clusters between reconciles. Each leadership term starts without it.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -17,16 +17,16 @@ use super::{
     stagger::Slots,
 };
 
-/// One cluster between its turns.
+/// The state of one cluster between reconciles.
 #[derive(Clone, Debug)]
 pub struct Standing {
-    /// What the last turn of this run went by; `None`: it had none yet.
+    /// The triggers of the last reconcile, or `None` if there has been none in this leadership term.
     pub attempted: Option<Facts>,
-    /// When the next turn is.
+    /// When the cluster is reconciled next.
     pub next: Next,
-    /// The cloud did not answer in time in the last turn.
+    /// Whether a cloud call timed out in the last reconcile.
     pub slow: bool,
-    /// Turns in a row in which it refused the credential as it is now.
+    /// The number of consecutive reconciles in which the cloud rejected the current credential.
     pub refusals: usize,
 }
 
@@ -40,16 +40,16 @@ struct Known {
     conflicts: usize,
 }
 
-/// All clusters of a provider together.
+/// The totals for the clusters of one provider.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sum {
     pub clusters: usize,
     pub conflicts: usize,
-    /// Since the reading that is the longest ago.
+    /// The longest time since any of the clusters was refreshed.
     pub oldest: Duration,
 }
 
-/// All clusters, by name.
+/// The state of all hosted clusters, by name.
 #[derive(Debug, Default)]
 pub struct Standings(Mutex<Inner>);
 
@@ -78,12 +78,12 @@ impl Inner {
 }
 
 impl Standings {
-    /// Forgets everything: somebody else may have led since.
+    /// Drops all state, which is stale if another replica has been the leader in the meantime.
     pub fn clear(&self) {
         *self.0.lock() = Inner::default();
     }
 
-    /// A cluster as it is stored now. `refreshed`: when its cloud was last read, as its status says.
+    /// Records a cluster as it is stored now. `refreshed` is its `status.lastRefreshTime`.
     pub fn put(
         &self,
         name: &Arc<str>,
@@ -116,24 +116,24 @@ impl Standings {
         inner.known.insert(Arc::clone(name), known);
     }
 
-    /// A cluster is gone.
+    /// Drops the state of a deleted cluster.
     pub fn remove(&self, name: &str) {
         self.0.lock().remove(name);
     }
 
-    /// The names of all.
+    /// Returns the names of all clusters.
     pub fn names(&self) -> Vec<Arc<str>> {
         self.0.lock().known.keys().cloned().collect()
     }
 
-    /// The clusters whose config names a Secret.
+    /// Returns the clusters whose config names this Secret.
     pub fn users(&self, secret: &SecretName) -> Vec<Arc<str>> {
         let inner = self.0.lock();
         let users = inner.users.get(secret);
         users.map_or_else(Vec::new, |users| users.iter().cloned().collect())
     }
 
-    /// What is remembered of a cluster. One that this run sees for the first time waits for its slot, unless it is
+    /// Returns the state of a cluster. A cluster that is seen for the first time is scheduled for its slot, or for now if it is
     /// `pending`.
     pub fn standing(
         &self,
@@ -161,7 +161,7 @@ impl Standings {
         Some(known.standing.get_or_insert_with(first).clone())
     }
 
-    /// Keeps what is to be remembered after a turn, unless the cluster is gone. `refreshed`: the cloud was read then.
+    /// Stores the state after a reconcile, unless the cluster was deleted. `refreshed` is set if the cloud was read.
     pub fn keep(&self, name: &str, standing: Standing, refreshed: Option<Timestamp>) {
         if let Some(known) = self.0.lock().known.get_mut(name) {
             known.standing = Some(standing);
@@ -169,12 +169,12 @@ impl Standings {
         }
     }
 
-    /// How long until a cluster's slot.
+    /// Returns the time until a cluster's next slot.
     pub fn until(&self, uid: &Arc<str>, interval: Duration, now: Timestamp) -> Duration {
         self.0.lock().slots.until(uid, interval, now)
     }
 
-    /// By provider.
+    /// Returns the totals for each provider.
     pub fn sums(&self, now: Timestamp) -> BTreeMap<Provider, Sum> {
         let mut sums = BTreeMap::<Provider, Sum>::new();
         for known in self.0.lock().known.values() {

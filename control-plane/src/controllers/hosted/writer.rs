@@ -1,4 +1,4 @@
-//! The object of a turn, written through the API: every write is against the resourceVersion that it was read with.
+//! Writes a HostedCluster through the API server. Every write is conditional on the `resourceVersion` that was read.
 
 use std::sync::Arc;
 
@@ -7,11 +7,11 @@ use evenkeel_hosted::reconcile::{Ledger, Part, WriteError};
 use futures::{FutureExt, future::BoxFuture};
 use serde_json::Value;
 
-/// Writes through a client in the process.
+/// Writes through the in-process API client.
 pub struct ApiLedger {
     pub client: Client,
     pub kind: Arc<Kind>,
-    /// What was written last.
+    /// The object as last written.
     pub left: Option<Value>,
 }
 

@@ -1,4 +1,4 @@
-//! Keeps a ClusterProfile of every cluster in every namespace that is an inventory. While there is none it does nothing.
+//! Maintains a ClusterProfile for every cluster in every inventory namespace. Without such a namespace, it does nothing.
 
 use std::sync::Arc;
 
@@ -18,13 +18,13 @@ use super::{
     profile::{Step, authorities, profile, step},
 };
 
-/// Profiles that are written at a time.
+/// The number of ClusterProfiles that are reconciled concurrently.
 const CONCURRENCY: usize = 8;
 
-/// A profile: the namespace, and the cluster's name.
+/// The namespace and name of a ClusterProfile. The name is that of its cluster.
 type Place = (Arc<str>, Arc<str>);
 
-/// Keeps profiles.
+/// Reconciles ClusterProfiles.
 pub struct Controller {
     store: Store,
     client: Client,
@@ -84,12 +84,12 @@ impl evenkeel_runtime::Controller for Controller {
     async fn reconcile(&self, (namespace, cluster): Place) -> ReconcileResult {
         match self.see_to(&namespace, &cluster).await {
             Ok(()) => ReconcileResult::Done,
-            // What it was decided upon has changed, and marked it again.
+            // The profile changed in the meantime, and its watch event enqueues it again.
             Err(failure) if matches!(failure.reason, "Conflict" | "NotFound") => {
                 ReconcileResult::Done
             }
             Err(failure) => {
-                tracing::warn!(%namespace, %cluster, error = %failure.message, "cannot keep a ClusterProfile");
+                tracing::warn!(%namespace, %cluster, error = %failure.message, "failed to reconcile ClusterProfile");
                 ReconcileResult::Failed
             }
         }
@@ -98,7 +98,7 @@ impl evenkeel_runtime::Controller for Controller {
 
 impl Controller {
     /// # Errors
-    /// The name of a kind that is not served.
+    /// Returns the name of the first kind that is not served.
     pub fn new(
         store: Store,
         client: Client,
@@ -146,7 +146,7 @@ impl Controller {
         }
     }
 
-    /// Who signs for a cluster, if a Secret says so.
+    /// Returns the cluster's CA certificates, if its Secret has any.
     fn authorities(&self, cluster: &Cluster) -> Option<String> {
         let secret = cluster.spec.secret_ref.as_ref()?;
         let place = Some(secret.namespace.as_str());

@@ -1,4 +1,4 @@
-//! A binding as PlacementDecisions: which clusters a workload goes to, for whoever deploys there.
+//! Serves each binding as PlacementDecisions, which tell external deployment tools the clusters that a workload is scheduled to.
 
 use std::sync::Arc;
 
@@ -10,28 +10,28 @@ use sha2::{Digest as _, Sha256};
 
 use super::{Inventories, MANAGER};
 
-/// So many clusters are in one decision; a placement with more has several.
+/// The maximum number of clusters in one PlacementDecision. A binding with more is split across several.
 const SLICE: usize = 100;
-/// The longest value of a label.
+/// The maximum length of a label value.
 const LONGEST_LABEL: usize = 63;
 
-/// In whose shape.
+/// The API in which a PlacementDecision is served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
-    /// `multicluster.x-k8s.io`: references to ClusterProfiles.
+    /// `multicluster.x-k8s.io`, which lists references to ClusterProfiles.
     ClusterInventory,
-    /// `cluster.open-cluster-management.io`: names of clusters in the status.
+    /// `cluster.open-cluster-management.io`, which lists cluster names in the status.
     OpenClusterManagement,
 }
 
-/// Makes PlacementDecisions of bindings.
+/// Derives PlacementDecisions from bindings.
 pub struct Decisions {
     pub bindings: Resource,
     pub inventories: Arc<Inventories>,
     pub form: Form,
 }
 
-/// A name as the value of a label: whole, or cut and with a hash.
+/// Converts a name to a label value. A name that is too long is truncated and gets a hash suffix.
 fn label(name: &str) -> String {
     if name.len() <= LONGEST_LABEL {
         return name.to_owned();
@@ -99,12 +99,12 @@ impl Derivation for Decisions {
         name.rsplit_once('-').map_or(name, |(binding, _)| binding)
     }
 
-    /// One that goes nowhere has an empty decision: whoever follows it has to know.
+    /// A binding without clusters yields one empty PlacementDecision, so that consumers can see that none was chosen.
     fn derive(&self, source: &Object) -> Vec<Value> {
         let Ok(binding) = serde_json::from_slice::<ResourceBinding>(&source.json) else {
             return Vec::new();
         };
-        // What only goes along with others is no decision, and neither is one that was never made.
+        // A binding that no policy claims, such as one that exists only for a dependency, has no decision.
         let annotations = binding.metadata.annotations.as_ref();
         let is_claimed = annotations.is_some_and(|notes| {
             [
@@ -132,7 +132,7 @@ impl Derivation for Decisions {
             .collect()
     }
 
-    /// Which namespaces are inventories says where the profiles are that a decision names.
+    /// The set of inventory namespaces determines the namespace in each ClusterProfile reference.
     fn surroundings(&self) -> Option<&Surroundings> {
         (self.form == Form::ClusterInventory).then_some(&self.inventories.changes)
     }

@@ -1,10 +1,10 @@
-//! The fleet and its placements in the shapes that other tools read: `multicluster.x-k8s.io`, and Open Cluster
-//! Management's decisions.
+//! Publishes clusters and scheduling results for other tools, through the Cluster Inventory API (`multicluster.x-k8s.io`) and
+//! Open Cluster Management's PlacementDecisions.
 //!
-//! - [`setup`]: puts the parts together
-//! - [`profile`]: a Cluster as a ClusterProfile
-//! - [`controller`]: keeps ClusterProfiles in the namespaces that ask for them by the label [`CLUSTER_SET`]
-//! - [`decision`]: a binding as PlacementDecisions, made when they are read
+//! - [`profile`] converts a Cluster to a ClusterProfile.
+//! - [`controller`] maintains ClusterProfiles in every namespace with the label [`CLUSTER_SET`].
+//! - [`decision`] derives PlacementDecisions from a binding when they are read.
+//! - [`setup`] registers the PlacementDecision kinds.
 
 pub mod controller;
 pub mod decision;
@@ -16,16 +16,16 @@ use std::{collections::BTreeSet, sync::Arc};
 use evenkeel_api::kind::Surroundings;
 use parking_lot::RwLock;
 
-/// On a namespace: it is an inventory of a fleet.
+/// The label that makes a namespace a cluster inventory.
 pub const CLUSTER_SET: &str = "multicluster.x-k8s.io/clusterset";
-/// Who keeps ClusterProfiles and writes decisions.
+/// The cluster manager's name in ClusterProfiles and the scheduler's name in PlacementDecisions.
 pub const MANAGER: &str = "evenkeel";
 
 /// The namespaces that are inventories.
 #[derive(Default)]
 pub struct Inventories {
     all: RwLock<BTreeSet<Arc<str>>>,
-    /// Who watches decisions hears there of a namespace that became an inventory, or is none any more.
+    /// Notifies the watchers of PlacementDecisions when a namespace becomes or stops being an inventory.
     changes: Surroundings,
 }
 
@@ -34,19 +34,19 @@ impl Inventories {
         self.all.read().contains(namespace)
     }
 
-    /// All of them, sorted.
+    /// Returns all inventory namespaces, sorted.
     pub fn all(&self) -> Vec<Arc<str>> {
         self.all.read().iter().cloned().collect()
     }
 
-    /// Where the profile of a cluster is that something in this namespace names: there, if it is an inventory, or in the
-    /// first one.
+    /// Returns the namespace of the ClusterProfiles that an object in `namespace` refers to. That is `namespace` itself if it is
+    /// an inventory, and otherwise the first inventory.
     pub fn nearest(&self, namespace: &str) -> Option<Arc<str>> {
         let all = self.all.read();
         all.get(namespace).or_else(|| all.first()).cloned()
     }
 
-    /// Adds a namespace, or removes it; whether that is a change.
+    /// Adds or removes a namespace. Returns whether the set changed.
     pub fn set(&self, namespace: &str, is_inventory: bool) -> bool {
         let mut all = self.all.write();
         let changes = if is_inventory {

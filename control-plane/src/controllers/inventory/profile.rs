@@ -1,4 +1,4 @@
-//! A Cluster as the cluster inventory API has it.
+//! Converts a Cluster to a ClusterProfile of the Cluster Inventory API.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use evenkeel_api::object::meta;
@@ -9,21 +9,21 @@ use serde_json::{Map, Value, json};
 
 use super::MANAGER;
 
-/// Whose profile it is.
+/// The label that names the profile's cluster manager.
 const MANAGER_LABEL: &str = "x-k8s.io/cluster-manager";
-/// The same member in every inventory.
+/// The label that identifies the same member across inventories.
 const MEMBER_LABEL: &str = "multicluster.x-k8s.io/inventory-member-id";
-/// The property that tells clusters apart.
+/// The property that holds the cluster's unique ID.
 const CLUSTER_ID: &str = "cluster.clusterset.k8s.io";
 
-/// How clients of the inventory get into a cluster: with a token out of the Secret that is named as the cluster, in their own
-/// namespace. This is the name of the inventory API's own plugin for that.
+/// The access provider: the Cluster Inventory API's own plugin, which reads a token from the Secret with the cluster's name in
+/// the client's namespace.
 const PROVIDER: &str = "secretreader";
-/// What is in there goes to the plugin.
+/// The kubeconfig extension whose content is passed to the plugin.
 const PLUGIN_CONFIG: &str = "client.authentication.k8s.io/exec";
 
-/// The certificates of those who sign for a cluster, out of the Secret that its spec names. Nothing else of it is shown, whatever
-/// stands beside them.
+/// Returns the CA certificates in a cluster's Secret, as PEM. Any other content of `caBundle`, such as a private key, is
+/// dropped.
 pub fn authorities(secret: &Value) -> Option<String> {
     let bundle = STANDARD.decode(secret["data"]["caBundle"].as_str()?).ok()?;
     let certificates: Vec<pem::Pem> = CertificateDer::pem_slice_iter(&bundle)
@@ -33,7 +33,7 @@ pub fn authorities(secret: &Value) -> Option<String> {
     (!certificates.is_empty()).then(|| pem::encode_many(&certificates))
 }
 
-/// The profile of a cluster, without its namespace. `authorities`: of its API server, in PEM, where they are known.
+/// Returns a cluster's ClusterProfile, without a namespace. `ca_bundle` holds its API server's CAs as PEM, if they are known.
 pub fn profile(cluster: &Cluster, authorities: Option<&str>) -> Value {
     let mut labels: Map<String, Value> = cluster
         .metadata
@@ -53,7 +53,7 @@ pub fn profile(cluster: &Cluster, authorities: Option<&str>) -> Value {
     })
 }
 
-/// Where its API server is and how it is known, in the words of a kubeconfig.
+/// Returns `status.accessProviders`: the API server's address and TLS settings, in kubeconfig format.
 fn access(cluster: &Cluster, authorities: Option<&str>) -> Value {
     let spec = &cluster.spec;
     let mut way = json!({
@@ -104,7 +104,7 @@ fn status(cluster: &Cluster, authorities: Option<&str>) -> Value {
     status
 }
 
-/// Whether it has joined, and how its API server is: as its Ready condition says.
+/// Returns the `Joined` condition, and `ControlPlaneHealthy` as a copy of the cluster's Ready condition.
 fn conditions(cluster: &Cluster) -> Vec<Condition> {
     let ready = cluster.condition(well_known::READY);
     let joined = cluster.metadata.creation_timestamp.as_ref().map(|created| {
@@ -119,7 +119,7 @@ fn conditions(cluster: &Cluster) -> Vec<Condition> {
     joined.into_iter().chain(healthy).collect()
 }
 
-/// What has to be done about a profile.
+/// The next write for a ClusterProfile.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
     Create(Value),
@@ -128,7 +128,7 @@ pub enum Step {
     Delete,
 }
 
-/// The next step from the profile that stands to the one that is wanted. Those of other managers are left alone.
+/// Returns the next write that moves the current profile towards the desired one. Profiles of other managers are not touched.
 pub fn step(wanted: Option<Value>, standing: Option<Value>) -> Option<Step> {
     let Some(mut standing) = standing else {
         return wanted.map(Step::Create);
@@ -228,7 +228,7 @@ mod tests {
         standing["metadata"]["labels"]["tier"] = "lead".into();
         assert_eq!(next(&standing), Some(Step::Update(wanted.clone())));
         standing["spec"]["clusterManager"]["name"] = "another".into();
-        assert_eq!(next(&standing), None, "it is not ours");
+        assert_eq!(next(&standing), None, "another manager");
         assert_eq!(step(None, Some(standing)), None);
     }
 }

@@ -1,4 +1,4 @@
-//! Puts the parts of the inventory together.
+//! Registers the PlacementDecision kinds with the API server.
 
 use std::sync::Arc;
 
@@ -13,10 +13,10 @@ use super::{
     decision::{Decisions, Form},
 };
 
-/// Serves PlacementDecisions until `stop`: every process does.
+/// Serves PlacementDecisions until the runtime stops. Every replica calls this, not only the leader.
 ///
 /// # Errors
-/// The name of a kind that is not served.
+/// Returns the name of a required kind that is not served.
 pub async fn serve(runtime: &Runtime, registry: &Registry) -> Result<(), &'static str> {
     let inventories = Arc::<Inventories>::default();
     let table = registry.table();

@@ -1,4 +1,4 @@
-//! How the control plane reaches a cluster in push mode: what its spec and its Secret say.
+//! Builds the client for a push-mode cluster from its spec and its Secret.
 
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ use kube::{Config, config::AuthInfo};
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 use serde_json::Value;
 
-/// A watch is told every minute how far it has come. A connection that is silent for longer is dead.
+/// The read timeout. A watch receives a bookmark every minute, so a connection that is idle for this long is dead.
 const SILENCE: Duration = Duration::from_secs(150);
 
-/// Why a cluster cannot even be asked. Nothing of a Secret's content is in it.
+/// The reason why no client can be built for a cluster. It never includes a Secret's content.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReachError {
     #[error("spec.{0} is empty")]
@@ -21,21 +21,21 @@ pub enum ReachError {
     Url { field: &'static str, why: String },
     #[error("spec.proxyHeader is not supported by this control plane")]
     ProxyHeader,
-    #[error("spec.secretRef: the Secret {0} is not there")]
+    #[error("spec.secretRef: Secret {0} not found")]
     NoSecret(String),
-    #[error("spec.secretRef: the Secret {secret} has no {key}")]
+    #[error("spec.secretRef: Secret {secret} has no {key}")]
     NoKey { secret: String, key: &'static str },
-    #[error("spec.secretRef: {key} of the Secret {secret} is {why}")]
+    #[error("spec.secretRef: {key} in Secret {secret} is {why}")]
     BadKey {
         secret: String,
         key: &'static str,
         why: &'static str,
     },
-    #[error("no client can be made: {0}")]
+    #[error("failed to create a client: {0}")]
     Client(String),
 }
 
-/// What a spec says.
+/// The connection settings in a Cluster's spec.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reach {
     endpoint: http::Uri,
@@ -45,24 +45,24 @@ pub struct Reach {
     secret: String,
 }
 
-/// What a Secret holds, in Karmada's shape: a bearer token and the authorities that sign for the cluster.
+/// The content of a cluster's Secret, in Karmada's format: a bearer token and the API server's CAs.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials {
     token: String,
-    /// DER. Empty: the authorities that the machine trusts.
+    /// The CA certificates in DER. If there are none, the system's CAs are trusted.
     authorities: Vec<Vec<u8>>,
 }
 
-/// Whether it is the control plane that asks this cluster.
+/// Returns whether a cluster is in push mode.
 pub fn is_push(spec: &ClusterSpec) -> bool {
     spec.sync_mode == Some(SyncMode::Push)
 }
 
 impl Reach {
-    /// Reads a spec.
+    /// Reads the connection settings from a Cluster's spec.
     ///
     /// # Errors
-    /// The field that is missing or wrong.
+    /// Names the field that is missing or invalid.
     pub fn of(spec: &ClusterSpec) -> Result<Self, ReachError> {
         if spec.api_endpoint.is_empty() {
             return Err(ReachError::Empty("apiEndpoint"));
@@ -86,7 +86,7 @@ impl Reach {
         })
     }
 
-    /// Where its Secret is stored.
+    /// Returns the store key of the cluster's Secret.
     pub fn secret(&self) -> Key {
         Key::new(
             Resource::new("", "secrets"),
@@ -99,10 +99,10 @@ impl Reach {
         format!("{}/{}", self.namespace, self.secret)
     }
 
-    /// Reads its Secret; `None`: there is none.
+    /// Reads the credentials from the cluster's Secret. `secret` is `None` if it does not exist.
     ///
     /// # Errors
-    /// The key that is missing or wrong.
+    /// Names the Secret or key that is missing or invalid.
     pub fn credentials(&self, secret: Option<&Value>) -> Result<Credentials, ReachError> {
         let Some(secret) = secret else {
             return Err(ReachError::NoSecret(self.secret_name()));
@@ -116,10 +116,10 @@ impl Reach {
             let text = secret["data"][key].as_str().unwrap_or_default();
             STANDARD
                 .decode(text)
-                .map_err(|_| bad(key, "no base64 text"))
+                .map_err(|_| bad(key, "not valid base64"))
         };
         let token = String::from_utf8(read("token")?)
-            .map_err(|_| bad("token", "no text"))?
+            .map_err(|_| bad("token", "not UTF-8"))?
             .trim()
             .to_owned();
         if token.is_empty() {
@@ -132,17 +132,17 @@ impl Reach {
         let authorities = CertificateDer::pem_slice_iter(&bundle)
             .map(|certificate| certificate.map(|certificate| certificate.to_vec()))
             .collect::<Result<Vec<_>, _>>()
-            .map_err(|_| bad("caBundle", "no PEM text"))?;
+            .map_err(|_| bad("caBundle", "not valid PEM"))?;
         if authorities.is_empty() && !bundle.is_empty() {
-            return Err(bad("caBundle", "without a certificate"));
+            return Err(bad("caBundle", "missing a certificate"));
         }
         Ok(Credentials { token, authorities })
     }
 
-    /// A client with these credentials, that gives up connecting after `deadline`.
+    /// Builds a client with these credentials. `deadline` is its connect and write timeout.
     ///
     /// # Errors
-    /// What the credentials or the proxy are refused for.
+    /// Fails if the client library rejects the credentials or the proxy.
     pub fn client(
         &self,
         credentials: &Credentials,
@@ -172,7 +172,7 @@ fn uri(field: &'static str, text: &str) -> Result<http::Uri, ReachError> {
         .parse::<http::Uri>()
         .map_err(|error| wrong(error.to_string()))?;
     if uri.scheme().is_none() || uri.host().is_none() {
-        return Err(wrong("it needs a scheme and a host".into()));
+        return Err(wrong("must have a scheme and a host".into()));
     }
     Ok(uri)
 }

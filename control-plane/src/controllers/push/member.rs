@@ -1,5 +1,5 @@
-//! What an agent does in other clusters, done from here: the same code, with the cluster's credential on one side and the rights
-//! of its agent on the other.
+//! Runs the agent's code inside the control plane for a push-mode cluster. It reaches the member with the cluster's credentials,
+//! and the control plane with the permissions of that cluster's agent.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -15,13 +15,13 @@ use http::Request;
 use kube::client::Body;
 use tokio::{sync::watch, task::JoinSet, time::Instant};
 
-/// For an answer of this program, and of the cluster.
+/// The timeouts of requests to the control plane and to the member.
 const CONTROL_DEADLINE: Duration = Duration::from_secs(15);
 const MEMBER_DEADLINE: Duration = Duration::from_secs(30);
-/// So long after the start nobody wonders that something is not known yet.
+/// How long the caches of a newly connected member are expected to take to fill.
 const SETTLES: Duration = Duration::from_secs(30);
 
-/// Looks after one cluster until it is dropped.
+/// An in-process agent for one cluster. It runs until it is dropped.
 pub struct Resident {
     pub findings: Findings,
     standing: watch::Sender<Standing>,
@@ -31,7 +31,7 @@ pub struct Resident {
 }
 
 impl Resident {
-    /// Moves in. `member`: a client of the cluster's API server.
+    /// Starts the agent's tasks. `member` is a client of the cluster's API server.
     pub fn begin(
         server: &Arc<Server>,
         cluster: &Cluster,
@@ -65,12 +65,12 @@ impl Resident {
         }
     }
 
-    /// Whether it is still finding out about the cluster.
+    /// Returns whether the agent started recently and has not yet collected the member's full status.
     pub fn settles(&self) -> bool {
         !self.findings.is_complete() && self.since.elapsed() < SETTLES
     }
 
-    /// Hears how the cluster stands.
+    /// Passes the latest Cluster object to the agent's tasks.
     pub fn tell(&self, cluster: Cluster) {
         let is_ready = cluster.is_ready();
         self.standing
@@ -80,7 +80,7 @@ impl Resident {
     }
 }
 
-/// A client of this API server that may do what the cluster's agent might, and nothing else.
+/// Returns an in-process client of the control plane that has exactly the permissions of the cluster's agent.
 fn control(server: &Arc<Server>, cluster: &str) -> kube::Client {
     let user = Arc::new(UserInfo {
         name: identity::agent_user(cluster),

@@ -1,8 +1,8 @@
-//! Clusters in push mode have no agent: the control plane asks their API servers itself how they are, and brings their Works to them.
+//! Push mode: for clusters without an agent, the control plane probes the API server and applies the Works itself.
 //!
-//! - [`connection`]: where and as whom a cluster is asked
-//! - [`prober`]: asks, judges as an agent does, and writes what came of it
-//! - [`member`]: does there what an agent would do
+//! - [`connection`] builds the client for a cluster.
+//! - [`prober`] probes it with the same thresholds as an agent and writes its status.
+//! - `member` runs the rest of the agent's code for it.
 
 pub mod connection;
 mod member;

@@ -1,5 +1,5 @@
-//! Asks every cluster in push mode how it is, period after period, and writes what came of it. One that answers gets a
-//! [`Resident`], who finds out the rest and sees to what is placed there.
+//! Probes every push-mode cluster once per period and writes its status. After its first successful probe, a cluster gets an
+//! [`EmbeddedAgent`], which collects the rest of the status and applies its Works.
 
 use std::{
     collections::HashMap,
@@ -36,12 +36,12 @@ use crate::{
     clock,
 };
 
-/// Probes under way at a time. High: a thousand clusters that hang until the deadline delay no other.
+/// The maximum number of concurrent probes. It is high, so that a thousand clusters that time out delay no others.
 const CONCURRENCY: usize = 2_000;
-/// How often it is asked what is known of a cluster that was just reached for the first time.
+/// The probe period while a newly connected cluster's status is still being collected.
 const SOON: Duration = Duration::from_secs(1);
 
-/// How the control plane probes; the same as an agent's.
+/// The probe settings. The defaults are the same as the agent's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Knobs {
     pub period: Duration,
@@ -66,7 +66,7 @@ struct Outcome {
     outcome: &'static str,
 }
 
-/// What the prober counts.
+/// The metrics of push mode.
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
     probes: Family<Outcome, Counter>,
@@ -74,11 +74,10 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// Registers them.
     pub fn register(&self, registry: &mut Registry) {
         registry.register(
             "evenkeel_push_probes",
-            "Probes of clusters in push mode by what they found",
+            "Health probes of push-mode clusters, by outcome",
             self.probes.clone(),
         );
         let registry = registry.sub_registry_with_prefix("evenkeel_push");
@@ -86,7 +85,7 @@ impl Metrics {
     }
 }
 
-/// What the prober works with.
+/// The controller that probes push-mode clusters.
 pub struct Prober {
     pub server: Arc<Server>,
     pub store: Store,
@@ -99,25 +98,25 @@ pub struct Prober {
     watched: Mutex<HashMap<Arc<str>, Watched>>,
 }
 
-/// What is remembered of a cluster between its turns.
+/// The state of a cluster between probes.
 struct Watched {
     uid: String,
     debounce: Debounce,
-    /// When it was first looked at, and how long its condition had stood by then: moments are counted from that
-    /// condition's last transition, so that none lies before zero.
+    /// When the prober first saw the cluster. `before` is the age of its Ready condition at that time. The debouncer's clock
+    /// starts at that condition's last transition, so that no time is negative.
     since: Instant,
     before: Duration,
-    /// The last probe, and what the spec said of the way then.
+    /// The time of the last probe and the connection settings that it used.
     probed: Option<(Instant, Result<Reach, ReachError>)>,
     connection: Option<Connection>,
 }
 
-/// A client, and what it was made from.
+/// A client and the settings from which it was built.
 struct Connection {
     reach: Reach,
     credentials: Credentials,
     client: kube::Client,
-    /// There from the first good answer on.
+    /// The in-process agent, which starts after the first successful probe.
     resident: Option<Resident>,
 }
 
@@ -126,7 +125,7 @@ impl Watched {
         self.connection.as_ref()?.resident.as_ref()
     }
 
-    /// How often it is looked at.
+    /// Returns the current probe period of this cluster.
     fn pace(&self, period: Duration) -> Duration {
         match self.resident() {
             Some(resident) if resident.settles() => period.min(SOON),
@@ -165,7 +164,7 @@ impl evenkeel_runtime::Controller for Prober {
             self.watched.lock().remove(&name);
             return ReconcileResult::Done;
         };
-        // One that is being deleted is looked after until it is gone: its copies are to go first.
+        // A terminating cluster is still served until it is gone, because its member objects must be deleted first.
         if !is_push(&cluster.spec) {
             self.watched.lock().remove(&name);
             return ReconcileResult::Done;
@@ -214,8 +213,8 @@ impl Prober {
         }
     }
 
-    /// How long its next probe has to wait. The clusters that are there at the start are spread over the first period;
-    /// one that is to be reached in another way is asked at once.
+    /// Returns the delay until a cluster's next probe. The clusters that exist at startup are spread over the first period. A
+    /// cluster whose connection settings have changed is probed at once.
     fn wait(&self, name: &str, reach: &Result<Reach, ReachError>, watched: &Watched) -> Duration {
         let period = watched.pace(self.knobs.period);
         match &watched.probed {
@@ -265,11 +264,11 @@ impl Prober {
             ));
         }
         if let Err(failure) = self.publish(cluster, object, &observation, watched).await {
-            tracing::warn!(cluster = name, error = %failure.message, "status not written");
+            tracing::warn!(cluster = name, error = %failure.message, "failed to update cluster status");
         }
     }
 
-    /// The client of before, unless the spec or the Secret has changed.
+    /// Returns the cached client, or a new one if the spec or the Secret has changed.
     fn connect(&self, reach: Reach, watched: &mut Watched) -> Result<kube::Client, ReachError> {
         let secret = self
             .store
@@ -292,7 +291,7 @@ impl Prober {
         Ok(client)
     }
 
-    /// Writes the Ready condition and what else is known, where it changed.
+    /// Writes the Ready condition and the rest of the collected status, if they have changed.
     async fn publish(
         &self,
         cluster: &Cluster,
@@ -328,7 +327,7 @@ impl Prober {
         let internal = |error: serde_json::Error| Failure::internal(error.to_string());
         let value: Value = serde_json::from_slice(&object.json).map_err(internal)?;
         let value = merge::apply(&value, change);
-        // Against the revision that was read: what others wrote meanwhile is seen with the next probe.
+        // The update is conditional on the revision that was read. After a conflict, the next probe writes again.
         match self.client.update_status(&self.clusters, None, value).await {
             Ok(written) => {
                 if let Some(resident) = known

@@ -28,7 +28,7 @@ fn spec(change: impl FnOnce(&mut ClusterSpec)) -> ClusterSpec {
 fn what_a_spec_lacks_is_named_by_its_field() {
     type Change = fn(&mut ClusterSpec);
     let table: [(&str, Change, &str); 6] = [
-        ("whole", |_| {}, ""),
+        ("valid", |_| {}, ""),
         (
             "no endpoint",
             |spec| spec.api_endpoint.clear(),
@@ -42,12 +42,12 @@ fn what_a_spec_lacks_is_named_by_its_field() {
         (
             "no URL",
             |spec| spec.api_endpoint = "10.0.0.1".into(),
-            "spec.apiEndpoint: it needs a scheme and a host",
+            "spec.apiEndpoint: must have a scheme and a host",
         ),
         (
             "no proxy URL",
             |spec| spec.proxy_url = "proxy".into(),
-            "spec.proxyURL: it needs a scheme and a host",
+            "spec.proxyURL: must have a scheme and a host",
         ),
         (
             "proxy header",
@@ -70,34 +70,34 @@ fn what_a_secret_lacks_is_named_by_its_key_and_never_shown() {
     let data = |token: Value, bundle: Value| json!({"data": {"token": token, "caBundle": bundle}});
     let table = [
         (
-            "whole",
+            "valid",
             Some(data(base64("hush").into(), base64(PEM).into())),
             "",
         ),
         (
-            "the machine's authorities",
+            "the system's CAs",
             Some(data(base64("hush").into(), Value::Null)),
             "",
         ),
         (
             "no Secret",
             None,
-            "spec.secretRef: the Secret karmada-cluster/north is not there",
+            "spec.secretRef: Secret karmada-cluster/north not found",
         ),
         (
             "no token",
             Some(data(Value::Null, base64(PEM).into())),
-            "spec.secretRef: the Secret karmada-cluster/north has no token",
+            "spec.secretRef: Secret karmada-cluster/north has no token",
         ),
         (
-            "token is no base64",
+            "token is not base64",
             Some(data("hush!".into(), base64(PEM).into())),
-            "spec.secretRef: token of the Secret karmada-cluster/north is no base64 text",
+            "spec.secretRef: token in Secret karmada-cluster/north is not valid base64",
         ),
         (
             "bundle without certificates",
             Some(data(base64("hush").into(), base64("hush").into())),
-            "spec.secretRef: caBundle of the Secret karmada-cluster/north is without a certificate",
+            "spec.secretRef: caBundle in Secret karmada-cluster/north is missing a certificate",
         ),
     ];
     for (name, secret, expected) in table {

@@ -1,4 +1,4 @@
-//! Who gets the identity of an agent without asking anybody.
+//! Decides which CertificateSigningRequests for an agent's identity are approved automatically.
 
 use evenkeel_api::auth::MASTERS;
 use evenkeel_shared::{
@@ -11,34 +11,34 @@ use evenkeel_shared::{
 
 use super::csr::{CertificateRequest, Subject};
 
-/// Among the `extra` of a bootstrap token's user, and the annotations of its Secret: the one cluster that it may enrol.
+/// The key that binds a bootstrap token to one cluster, both in its Secret's annotations and in its user's `extra`.
 pub const BOUND_CLUSTER: &str = "bootstrap.evenkeel.io/cluster-name";
 
-/// What may be done with a request.
+/// The result of reviewing a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It is for the agent of this cluster, and by whoever has the right to it.
+    /// The request is for this cluster's agent, and the requester is entitled to that identity.
     Approve { cluster: String, why: String },
-    /// An administrator decides.
+    /// An administrator must approve or deny the request.
     Ask,
-    /// It will never be approved.
+    /// The request is malformed or the requester is not entitled to it, so it is never approved automatically.
     Refuse(String),
-    /// Nobody may ask for this.
+    /// No user may make this request.
     Forbid(String),
 }
 
-/// What is known of the fleet.
+/// The lookups of clusters and name claims that approval and admission need.
 pub trait Fleet {
     fn has_cluster(&self, name: &str) -> bool;
-    /// The name of the Cluster with this `spec.id`.
+    /// Returns the name of the Cluster with this `spec.id`.
     fn cluster_with_id(&self, id: &str) -> Option<String>;
-    /// The name of another request, alive, for the same cluster and another key.
+    /// Returns the name of another approved request that claims the same cluster with a different key.
     fn other_claim(&self, cluster: &str, subject: &Subject) -> Option<String>;
-    /// Whether the cluster was removed after the token with this id was made.
+    /// Returns whether the cluster was removed after the token with this ID was created.
     fn was_removed_since(&self, cluster: &str, token: &str) -> bool;
 }
 
-/// Judges a request by its maker and its content.
+/// Reviews a request's requester and content.
 pub fn judge(request: &CertificateRequest, fleet: &dyn Fleet) -> Verdict {
     let spec = &request.spec;
     let is_in = |group: &str| spec.groups.iter().any(|member| member == group);
@@ -71,26 +71,26 @@ pub fn judge(request: &CertificateRequest, fleet: &dyn Fleet) -> Verdict {
     }
 }
 
-/// The cluster whose agent is to be certified, if the request is exactly for that.
+/// Returns the cluster that a request is for, if it asks for an agent's certificate and nothing more.
 fn wanted_cluster(request: &CertificateRequest, subject: &Subject) -> Result<String, String> {
     let spec = &request.spec;
     if spec.signer_name != AGENT_SIGNER {
-        return Err(format!("the signer of agents is {AGENT_SIGNER}"));
+        return Err(format!("an agent's signerName must be {AGENT_SIGNER}"));
     }
     if subject.organizations != [AGENTS_GROUP] || subject.has_more {
         return Err(format!(
-            "the subject of an agent has the organization {AGENTS_GROUP}, a common name, and nothing else"
+            "an agent's subject must have the organization {AGENTS_GROUP}, a common name, and nothing else"
         ));
     }
     let cluster = cluster_of_user(&subject.common_name)
-        .ok_or("the common name is not that of an agent: system:karmada:agent:<cluster>")?;
+        .ok_or("an agent's common name must be system:karmada:agent:<cluster>")?;
     if let Some(reason) = bad_cluster_name(cluster) {
         return Err(format!(
-            "\"{cluster}\" is not the name of a cluster: {reason}"
+            "\"{cluster}\" is not a valid cluster name: {reason}"
         ));
     }
     if let Some(extension) = subject.foreign_extension {
-        return Err(format!("the request of an agent may not carry {extension}"));
+        return Err(format!("an agent's request must not contain {extension}"));
     }
     let mut usages: Vec<_> = spec.usages.iter().map(String::as_str).collect();
     usages.sort_unstable();
@@ -100,17 +100,17 @@ fn wanted_cluster(request: &CertificateRequest, subject: &Subject) -> Result<Str
             | ["client auth", "digital signature", "key encipherment"]
     ) {
         return Err(
-            "the usages of an agent are \"digital signature\", \"client auth\", and \"key encipherment\" if wanted"
+            "an agent's usages must be \"digital signature\", \"client auth\" and optionally \"key encipherment\""
                 .into(),
         );
     }
     Ok(cluster.to_owned())
 }
 
-/// Why this cannot name a cluster.
+/// Returns why `name` is not a valid cluster name, or `None` if it is valid.
 pub fn bad_cluster_name(name: &str) -> Option<String> {
     if name.len() > 48 {
-        return Some("it has more than 48 bytes".into());
+        return Some("must be no more than 48 bytes".into());
     }
     names::dns_label(name).into_iter().next()
 }
@@ -122,11 +122,11 @@ fn renewal(
 ) -> Result<String, String> {
     let spec = &request.spec;
     if agent_cluster(&spec.username, &spec.groups) != Some(cluster) {
-        return Err("an agent may ask for its own certificate only".into());
+        return Err("an agent may request its own certificate only".into());
     }
     if !fleet.has_cluster(cluster) {
         return Err(format!(
-            "there is no Cluster \"{cluster}\" any more: join again with a token"
+            "Cluster \"{cluster}\" does not exist: join again with a bootstrap token"
         ));
     }
     Ok("renewal by the agent itself".into())
@@ -144,27 +144,27 @@ fn enrolment(
         .username
         .strip_prefix(BOOTSTRAP_USER_PREFIX)
         .filter(|_| is_in(BOOTSTRAP_AGENTS_GROUP))
-        .ok_or("this token was not made for enrolling clusters")?;
+        .ok_or("this bootstrap token is not allowed to register clusters")?;
     if fleet.was_removed_since(cluster, token) {
         return Err(format!(
-            "the cluster \"{cluster}\" {REMOVED} after this token was made: make a new one"
+            "the cluster \"{cluster}\" {REMOVED} after this token was created: create a new token"
         ));
     }
     match spec.extra.get(BOUND_CLUSTER).map(Vec::as_slice) {
         Some([bound]) if bound == cluster => Ok(format!(
-            "enrolment with token {token}, made for this cluster"
+            "registration with token {token}, which is bound to this cluster"
         )),
         Some(_) => Err(format!(
-            "the token was made for another cluster than \"{cluster}\""
+            "the token is bound to a cluster other than \"{cluster}\""
         )),
         None if fleet.has_cluster(cluster) => Err(format!(
-            "the name \"{cluster}\" is taken: choose another, or use a token that was made for it"
+            "the name \"{cluster}\" is taken: choose another, or use a token created with --cluster-name {cluster}"
         )),
         None => match fleet.other_claim(cluster, subject) {
             Some(other) => Err(format!(
-                "the name \"{cluster}\" is claimed by {other}: choose another, or use a token that was made for it"
+                "the name \"{cluster}\" is claimed by {other}: choose another, or use a token created with --cluster-name {cluster}"
             )),
-            None => Ok(format!("enrolment of a new cluster with token {token}")),
+            None => Ok(format!("registration of a new cluster with token {token}")),
         },
     }
 }
@@ -217,7 +217,7 @@ mod tests {
             (
                 "a token for another cluster",
                 newcomer(agent_request("south"), Some("west")),
-                Err("made for another cluster than \"south\""),
+                Err("bound to a cluster other than \"south\""),
             ),
             (
                 "a token for any, new",
@@ -237,7 +237,7 @@ mod tests {
             (
                 "a token for something else",
                 by(agent_request("south"), TOKEN, &[BOOTSTRAP_GROUP], None),
-                Err("not made for enrolling"),
+                Err("not allowed to register"),
             ),
             ("an agent for itself", agent("north", "north"), Ok("north")),
             (
@@ -248,22 +248,22 @@ mod tests {
             (
                 "an agent whose cluster is gone",
                 agent("south", "south"),
-                Err("no Cluster \"south\" any more"),
+                Err("Cluster \"south\" does not exist"),
             ),
             (
                 "a token from before the removal, bound",
                 newcomer(agent_request("removed"), Some("removed")),
-                Err("was removed from the fleet after this token was made"),
+                Err("was removed from the fleet after this token was created"),
             ),
             (
                 "a token from before the removal, for any",
                 newcomer(agent_request("removed"), None),
-                Err("was removed from the fleet after this token was made"),
+                Err("was removed from the fleet after this token was created"),
             ),
             (
                 "Karmada's helper with all rights",
                 newcomer(agent_request("rbac-generator"), Some("north")),
-                Err("another cluster than \"rbac-generator\""),
+                Err("other than \"rbac-generator\""),
             ),
         ] {
             match (verdict(&request), expected) {
@@ -298,7 +298,7 @@ mod tests {
             (
                 "no organization",
                 request("system:karmada:agent:south", &[], |_| {}),
-                "has the organization",
+                "have the organization",
             ),
             (
                 "two organizations",
@@ -307,28 +307,28 @@ mod tests {
                     &[AGENTS_GROUP, "devs"],
                     |_| {},
                 ),
-                "has the organization",
+                "have the organization",
             ),
             (
                 "another organization",
                 request("system:karmada:agent:south", &["devs"], |_| {}),
-                "has the organization",
+                "have the organization",
             ),
             (
                 "no prefix",
                 request("south", &[AGENTS_GROUP], |_| {}),
-                "not that of an agent",
+                "common name must be",
             ),
             (
                 "no name",
                 request("system:karmada:agent:", &[AGENTS_GROUP], |_| {}),
-                "not that of an agent",
+                "common name must be",
             ),
-            ("a slash", agent_request("a/b"), "not the name of a cluster"),
+            ("a slash", agent_request("a/b"), "not a valid cluster name"),
             (
                 "a capital",
                 agent_request("South"),
-                "not the name of a cluster",
+                "not a valid cluster name",
             ),
             (
                 "a long name",
@@ -341,24 +341,24 @@ mod tests {
                 "nothing else",
             ),
             (
-                "a name to serve",
+                "a DNS name",
                 subject(|params| {
                     params.subject_alt_names = vec![SanType::DnsName("x".try_into().unwrap())];
                 }),
                 "subject alternative names",
             ),
             (
-                "an authority",
+                "a CA",
                 subject(|params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained)),
-                "an authority's",
+                "CA basic constraints",
             ),
             (
                 "another signer",
                 spec("signerName", "kubernetes.io/kubelet-serving".into()),
-                "the signer of agents is",
+                "signerName must be",
             ),
             (
-                "to serve",
+                "server auth usage",
                 spec(
                     "usages",
                     ["server auth", "client auth", "digital signature"][..].into(),
@@ -398,7 +398,7 @@ mod tests {
         request["spec"]["request"] = BASE64_STANDARD.encode(pem).into();
         assert_eq!(
             verdict(&request),
-            Verdict::Refuse("the request is not signed by the key that it is for".into())
+            Verdict::Refuse("the request's signature does not match its public key".into())
         );
     }
 }

@@ -1,4 +1,4 @@
-//! What admission and enrolment know of the fleet: which Clusters there are, under which ids, and who claims which name.
+//! The index that admission and registration use: Clusters by ID, and the approved requests that claim each cluster name.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -16,7 +16,7 @@ fn clusters() -> Resource {
     Resource::new("cluster.karmada.io", "clusters")
 }
 
-/// The fleet as the store has it.
+/// An index of Clusters, name claims and removals, backed by the store.
 pub struct FleetView {
     store: Store,
     removals: Removals,
@@ -25,11 +25,11 @@ pub struct FleetView {
 
 #[derive(Default)]
 struct State {
-    /// Name to id. One without an id has an empty one.
+    /// The ID of each Cluster, by name. It is empty if the Cluster has none.
     ids: HashMap<Arc<str>, Box<str>>,
-    /// Id to name.
+    /// The name of each Cluster, by ID.
     names: HashMap<Box<str>, Arc<str>>,
-    /// Cluster to the approved requests for its agent.
+    /// The approved agent requests, by cluster name.
     claims: HashMap<String, Vec<Claim>>,
 }
 
@@ -64,7 +64,7 @@ struct MadeMetadata {
 
 impl State {
     fn put(&mut self, cluster: &Object) {
-        // Ids do not change; status writes, of which there are many, need not be read.
+        // IDs are immutable, so the frequent status writes need not be parsed.
         if self
             .ids
             .get(cluster.key.name())
@@ -97,7 +97,7 @@ fn id_of(cluster: &Object) -> Option<Box<str>> {
 }
 
 impl FleetView {
-    /// Reads the store. The second part keeps the view in step until `stop`, and is to be spawned.
+    /// Loads the index from the store. The caller must spawn the returned future, which keeps it in sync until `stop`.
     pub fn of_store(
         store: &Store,
         stop: CancellationToken,
@@ -123,12 +123,12 @@ impl FleetView {
         (view, follow)
     }
 
-    /// Those that were removed.
+    /// Returns the record of removed clusters.
     pub fn removals(&self) -> &Removals {
         &self.removals
     }
 
-    /// An approved request, and when it was made: its key is the cluster's from then on, until that is removed.
+    /// Records an approved request. Its key owns the cluster's name until the request is deleted or the cluster is removed.
     pub fn claim(&self, cluster: &str, request: &str, subject: &Subject, made: Timestamp) {
         let mut state = self.state.write();
         let claims = state.claims.entry(cluster.to_owned()).or_default();
@@ -141,7 +141,7 @@ impl FleetView {
         }
     }
 
-    /// A request is gone, and its claim with it.
+    /// Releases the claim of a deleted request.
     pub fn release(&self, request: &str) {
         self.state.write().claims.retain(|_, claims| {
             claims.retain(|claim| claim.request != request);
@@ -149,7 +149,7 @@ impl FleetView {
         });
     }
 
-    /// Who made a CertificateSigningRequest.
+    /// Returns the user who created a CertificateSigningRequest.
     pub fn requester(store: &Store, name: &str) -> Option<String> {
         let key = Key::new(
             Resource::new("certificates.k8s.io", "certificatesigningrequests"),
@@ -169,7 +169,7 @@ impl Fleet for FleetView {
 
     fn cluster_with_id(&self, id: &str) -> Option<String> {
         let name = self.state.read().names.get(id).cloned()?;
-        // The view may be behind; what the store says counts.
+        // The index may lag, so confirm the result against the store.
         let cluster = self.store.get(&Key::new(clusters(), None, &name))?;
         (id_of(&cluster)?.as_ref() == id).then(|| name.to_string())
     }
@@ -197,7 +197,7 @@ impl Fleet for FleetView {
             &name,
         );
         let secret = self.store.get(&key);
-        // One that is gone was good a moment ago: it is as old as any.
+        // A token whose Secret was just deleted has an unknown age, so it is treated as older than the removal.
         secret
             .and_then(|secret| serde_json::from_slice::<Made>(&secret.json).ok())
             .is_none_or(|secret| secret.metadata.creation_timestamp <= removal.asked)
@@ -235,7 +235,7 @@ mod tests {
         }
     }
 
-    /// Regression: a token that was made while its cluster was on its way out was refused for good.
+    /// A token that is created while its cluster is terminating must be able to register that cluster again.
     #[tokio::test]
     async fn a_token_brings_back_what_was_being_removed_when_it_was_made() {
         let store = Store::in_memory(StoreOptions::without_attributes());
@@ -302,7 +302,7 @@ mod tests {
         view.release("west-1");
         assert_eq!(view.other_claim("west", &theirs), None);
 
-        // A cluster that was removed is nobody's, until somebody joins under its name again.
+        // The name of a removed cluster is unclaimed until an agent joins under it again.
         view.claim("west", "west-2", &mine, at(100));
         let removed = view.removals().remember(None, "west", at(109), at(110));
         removed.await.unwrap();

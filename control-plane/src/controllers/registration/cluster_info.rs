@@ -1,4 +1,4 @@
-//! What a joining agent has to know of this control plane, and its manifest.
+//! The agent's manifest, and the control plane's address and CA pin that a joining agent needs.
 
 use std::fmt::Write as _;
 
@@ -9,21 +9,21 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// The agent in a member cluster.
+/// The template of the manifest that installs the agent in a member cluster.
 pub const AGENT_MANIFEST: &str = include_str!("../../../../deploy/agent.yaml");
 
-/// The image that the manifest names where nobody says another: what deploy/Dockerfile is built as, on the nodes themselves.
+/// The default agent image. It has no registry, so it must be built from deploy/Dockerfile and loaded onto the nodes.
 pub const AGENT_IMAGE: &str = concat!("evenkeel-agent:", env!("CARGO_PKG_VERSION"));
 
-/// What a joining agent has to know of the server.
+/// The control plane's address and CA pin.
 pub struct ClusterInfo {
     pub server: String,
-    /// `sha256:<hex>` of the authority's public key.
+    /// The hash of the CA's public key, as `sha256:<hex>`.
     pub pin: String,
 }
 
 impl ClusterInfo {
-    /// Out of the ConfigMap `kube-public/cluster-info`.
+    /// Parses the ConfigMap `kube-public/cluster-info`.
     pub fn read(config_map: &Value) -> Result<Self, String> {
         #[derive(Deserialize)]
         struct Kubeconfig {
@@ -41,13 +41,13 @@ impl ClusterInfo {
         }
         let text = config_map["data"]["kubeconfig"]
             .as_str()
-            .ok_or("it holds no kubeconfig")?;
+            .ok_or("data.kubeconfig is missing")?;
         let config: Kubeconfig = serde_saphyr::from_str(text).map_err(|error| error.to_string())?;
         let entry = config
             .clusters
             .into_iter()
             .next()
-            .ok_or("its kubeconfig names no cluster")?
+            .ok_or("data.kubeconfig lists no cluster")?
             .cluster;
         let pem = STANDARD
             .decode(entry.certificate_authority_data.trim())

@@ -1,4 +1,4 @@
-//! The shell of enrolment: watches requests and tokens, decides, and writes.
+//! The registration controller: approves, signs and cleans up CertificateSigningRequests, and deletes expired bootstrap tokens.
 
 use std::{sync::Arc, time::Duration};
 
@@ -24,12 +24,12 @@ use super::{
 };
 use crate::pki::Authority;
 
-/// How often everything is looked at, whether or not something changed: what failed is tried again, what is old goes.
+/// The resync period, at which failed steps are retried and expired objects are deleted.
 const SWEEP: Duration = Duration::from_mins(1);
-/// From a new request to its certificate there are two steps; more are not taken at once.
+/// The maximum number of steps in one reconcile. A new request needs two: approval and signing.
 const STEPS: usize = 3;
 
-/// What enrolment works with.
+/// The dependencies of the registration controller.
 pub struct Enrolment {
     pub client: Client,
     pub authority: Arc<Authority>,
@@ -38,14 +38,16 @@ pub struct Enrolment {
     pub clock: Clock,
 }
 
-/// Approves, signs and removes requests, and removes tokens that have expired. Runs until `stop`.
+/// Runs the registration controller until `stop` is cancelled.
 pub async fn run(enrolment: Enrolment, stop: CancellationToken) {
     let registry = enrolment.client.server().registry().table();
     let (Some(requests), Some(secrets)) = (
         registry.find_kind("certificates.k8s.io", "CertificateSigningRequest"),
         registry.find_kind("", "Secret"),
     ) else {
-        tracing::error!("certificate requests or Secrets are not served: nobody can join");
+        tracing::error!(
+            "CertificateSigningRequests or Secrets are not served, so no cluster can join"
+        );
         return;
     };
     let controller = Controller {
@@ -124,7 +126,7 @@ impl evenkeel_runtime::Controller for Controller {
 }
 
 impl Controller {
-    /// Takes a request as far as it goes now.
+    /// Takes every step that a request allows now.
     async fn advance(&self, mut object: Value) {
         for _ in 0..STEPS {
             let Ok(request) = CertificateRequest::read(&object) else {
@@ -135,17 +137,17 @@ impl Controller {
             match self.act(&request, &object, action).await {
                 Ok(Some(next)) => object = next,
                 Ok(None) => return,
-                // Somebody else wrote it, or removed it: the next event or sweep decides anew.
+                // The request was changed or deleted concurrently. Its watch event or the next resync reconciles it again.
                 Err(error) if matches!(error.code.as_u16(), 404 | 409) => return,
                 Err(error) => {
-                    tracing::warn!(request = request.metadata.name, error = %error.message, "certificate request not served");
+                    tracing::warn!(request = request.metadata.name, error = %error.message, "failed to reconcile certificate request");
                     return;
                 }
             }
         }
     }
 
-    /// An approved request for an agent claims its cluster's name.
+    /// Records the claim that an approved agent request has on its cluster's name.
     fn remember(&self, request: &CertificateRequest) {
         let alive = request.condition("Approved").is_some()
             && request.condition("Denied").is_none()
@@ -162,8 +164,8 @@ impl Controller {
         }
     }
 
-    /// When a certificate is issued: now, and not before the last removal of its cluster, which may have been told by the
-    /// clock of another machine.
+    /// Returns the issue time for a certificate: now, but not before its cluster's last removal. Another replica, whose clock
+    /// may be ahead, may have recorded that removal.
     fn issued(&self, request: &CertificateRequest) -> Timestamp {
         let now = (self.enrolment.clock)();
         let subject = request.subject().ok();
@@ -174,7 +176,7 @@ impl Controller {
         removal.map_or(now, |removal| now.max(removal.done))
     }
 
-    /// Does one step; the object after it, where there may be another.
+    /// Applies one action. Returns the updated object if another action may follow.
     async fn act(
         &self,
         request: &CertificateRequest,
@@ -220,7 +222,7 @@ impl Controller {
                     Err(why) => {
                         self.condition(object, "status", "Failed", "SigningFailed", &why)
                             .await?;
-                        tracing::warn!(request = name, maker, why, "certificate not issued");
+                        tracing::warn!(request = name, maker, why, "failed to sign certificate");
                     }
                 }
                 Ok(None)
@@ -238,7 +240,7 @@ impl Controller {
                         },
                     )
                     .await?;
-                tracing::debug!(request = name, why, "certificate request removed");
+                tracing::debug!(request = name, why, "certificate request deleted");
                 Ok(None)
             }
         }
@@ -266,7 +268,7 @@ impl Controller {
             .await
     }
 
-    /// Writes a part of the status, if the request still stands as it was seen.
+    /// Patches the request's status, on condition that its `resourceVersion` is unchanged.
     async fn patch(
         &self,
         object: &Value,
@@ -300,7 +302,7 @@ impl Controller {
         {
             Ok(secrets) => secrets,
             Err(error) => {
-                tracing::warn!(error = %error.message, "cannot list tokens");
+                tracing::warn!(error = %error.message, "failed to list bootstrap tokens");
                 return;
             }
         };
@@ -330,9 +332,9 @@ impl Controller {
                 )
                 .await
             {
-                Ok(()) => tracing::info!(token = token.id, "expired token removed"),
+                Ok(()) => tracing::info!(token = token.id, "expired bootstrap token deleted"),
                 Err(error) => {
-                    tracing::warn!(token = token.id, error = %error.message, "expired token not removed");
+                    tracing::warn!(token = token.id, error = %error.message, "failed to delete expired bootstrap token");
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! A CertificateSigningRequest, read.
+//! Decodes a CertificateSigningRequest and the PKCS #10 request inside it.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use x509_parser::{
     prelude::FromDer as _,
 };
 
-/// Of the object, what decisions need.
+/// The fields of a CertificateSigningRequest that approval and signing use.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct CertificateRequest {
@@ -32,7 +32,7 @@ pub struct Metadata {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Spec {
-    /// PEM in base64.
+    /// The PKCS #10 request, as base64-encoded PEM.
     pub request: String,
     pub signer_name: String,
     pub usages: Vec<String>,
@@ -57,16 +57,16 @@ pub struct Condition {
     pub last_update_time: Option<Timestamp>,
 }
 
-/// What is asked to be certified.
+/// The identity and the key that a request asks to have certified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subject {
     pub common_name: String,
     pub organizations: Vec<String>,
-    /// Something in the subject that is neither of these.
+    /// Whether the subject has attributes other than the common name and organizations.
     pub has_more: bool,
-    /// The first extension that an identity of a client does not have.
+    /// A description of the first requested extension that a client certificate must not have.
     pub foreign_extension: Option<&'static str>,
-    /// SubjectPublicKeyInfo.
+    /// The DER-encoded SubjectPublicKeyInfo.
     pub public_key: Vec<u8>,
     pub der: Vec<u8>,
 }
@@ -91,7 +91,7 @@ impl CertificateRequest {
             .is_some_and(|certificate| !certificate.is_empty())
     }
 
-    /// Parses what is to be signed and checks that its maker holds the key.
+    /// Parses `spec.request` and verifies its signature, which proves that the requester holds the private key.
     pub fn subject(&self) -> Result<Subject, String> {
         let text = BASE64_STANDARD
             .decode(&self.spec.request)
@@ -103,11 +103,11 @@ impl CertificateRequest {
         let (rest, request) = X509CertificationRequest::from_der(block.contents())
             .map_err(|_| "spec.request is not a certificate request in DER")?;
         if !rest.is_empty() {
-            return Err("spec.request has something behind the request".into());
+            return Err("spec.request has trailing data".into());
         }
         request
             .verify_signature()
-            .map_err(|_| "the request is not signed by the key that it is for")?;
+            .map_err(|_| "the request's signature does not match its public key")?;
         let info = &request.certification_request_info;
         let text = |name: &x509_parser::x509::AttributeTypeAndValue<'_>| {
             name.as_str()
@@ -126,7 +126,7 @@ impl CertificateRequest {
             .collect::<Result<Vec<_>, _>>()?;
         let parts = info.subject.iter_attributes().count();
         if names.len() != 1 {
-            return Err("the subject has not exactly one common name".into());
+            return Err("the subject must have exactly one common name".into());
         }
         let foreign_extension = request
             .requested_extensions()
@@ -135,9 +135,9 @@ impl CertificateRequest {
             .find_map(|extension| match extension {
                 ParsedExtension::KeyUsage(_) | ParsedExtension::ExtendedKeyUsage(_) => None,
                 ParsedExtension::BasicConstraints(constraints) if !constraints.ca => None,
-                ParsedExtension::BasicConstraints(_) => Some("an authority's basic constraints"),
+                ParsedExtension::BasicConstraints(_) => Some("CA basic constraints"),
                 ParsedExtension::SubjectAlternativeName(_) => Some("subject alternative names"),
-                _ => Some("an extension that is not offered"),
+                _ => Some("an unsupported extension"),
             });
         Ok(Subject {
             common_name: names.remove(0),

@@ -1,4 +1,4 @@
-//! Requests for tests.
+//! Builds CertificateSigningRequests for tests.
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use evenkeel_shared::identity::AGENTS_GROUP;
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{Fleet, csr::Subject};
 
-/// A fleet of one cluster, `north`, with id `id-north`, one claim, on `claimed`, and one that was, `removed`.
+/// A fleet with one cluster (`north`, ID `id-north`), one claimed name (`claimed`) and one removed cluster (`removed`).
 pub struct OneCluster;
 
 impl Fleet for OneCluster {
@@ -28,7 +28,7 @@ impl Fleet for OneCluster {
     }
 }
 
-/// A request with this subject, by nobody yet. `change` may alter what is asked for.
+/// Returns a request with this subject and no requester. `change` may alter the certificate parameters.
 pub fn request(
     common_name: &str,
     organizations: &[&str],
@@ -37,7 +37,7 @@ pub fn request(
     let mut params = CertificateParams::default();
     params.distinguished_name = rcgen::DistinguishedName::new();
     for (n, organization) in organizations.iter().enumerate() {
-        // rcgen keeps one of each kind, so that a second organization goes by its number.
+        // rcgen keeps one attribute of each type, so a second organization is added by its OID.
         let kind = if n == 0 {
             DnType::OrganizationName
         } else {
@@ -64,7 +64,7 @@ pub fn request(
     })
 }
 
-/// What an agent of this cluster asks for.
+/// Returns the request that this cluster's agent makes.
 pub fn agent_request(cluster: &str) -> Value {
     request(
         &format!("system:karmada:agent:{cluster}"),
@@ -73,7 +73,7 @@ pub fn agent_request(cluster: &str) -> Value {
     )
 }
 
-/// Puts the maker into a request, as the server does.
+/// Sets the requester of a request, as the API server does.
 pub fn by(mut request: Value, user: &str, groups: &[&str], bound: Option<&str>) -> Value {
     request["spec"]["username"] = user.into();
     request["spec"]["groups"] = groups.into();

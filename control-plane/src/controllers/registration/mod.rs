@@ -1,14 +1,14 @@
-//! How a member joins: tokens, requests for certificates, who gets one, and signing.
+//! Cluster registration: an agent uses a bootstrap token to request a client certificate, as in the kubelet's TLS bootstrap.
 //!
-//! - [`token`]: bootstrap tokens, and the line that joins a cluster
-//! - [`cluster_info`]: what a joining agent has to know, and its manifest
-//! - [`csr`]: a CertificateSigningRequest, read
-//! - [`judge`](mod@judge): who gets the identity of an agent without asking anybody
-//! - [`plan`]: what is next for a request
-//! - [`signer`]: what is signed, and for how long
-//! - [`cluster_index`]: what of the fleet this goes by
-//! - [`removals`]: which clusters were removed, and may come back by a new token only
-//! - [`controller`]: the shell around these
+//! - [`token`] creates bootstrap tokens and the join command.
+//! - [`cluster_info`] holds the agent's manifest and reads the control plane's address and CA pin.
+//! - [`csr`] decodes a CertificateSigningRequest.
+//! - [`approver`] decides which requests are approved automatically.
+//! - [`plan`] decides the next action for a request.
+//! - [`signer`] signs approved requests.
+//! - [`cluster_index`] indexes Clusters and name claims.
+//! - [`removals`] records removed clusters, which can rejoin only with a new token.
+//! - [`controller`] watches requests and applies the actions.
 
 pub mod approver;
 pub mod cluster_index;

@@ -1,4 +1,4 @@
-//! What is next for a request: approval, a certificate, or its end.
+//! Decides the next action for a CertificateSigningRequest: approve, deny, sign or delete.
 
 use std::time::Duration;
 
@@ -7,12 +7,12 @@ use jiff::Timestamp;
 
 use super::{CertificateRequest, Fleet, Verdict, judge};
 
-/// Requests are kept for a while after their end, so that whoever made them can read it: the reference server's times.
+/// How long requests are retained, so that the requester can read the result. The times match Kubernetes' CSR cleaner.
 const KEEP_ISSUED: Duration = Duration::from_hours(1);
 const KEEP_REFUSED: Duration = Duration::from_hours(1);
 const KEEP_PENDING: Duration = Duration::from_hours(24);
 
-/// What is to be done with a request.
+/// The next action for a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     Approve { cluster: String, why: String },
@@ -22,7 +22,7 @@ pub enum Action {
     Leave,
 }
 
-/// Decides over one request. Level-triggered: the same answer until the request changes or time passes.
+/// Returns the next action for a request. It is level-triggered: the result is the same until the inputs change or time passes.
 pub fn decide(request: &CertificateRequest, fleet: &dyn Fleet, now: Timestamp) -> Action {
     let created = request.metadata.creation_timestamp.unwrap_or(now);
     let since = |type_: &str| {
@@ -35,7 +35,7 @@ pub fn decide(request: &CertificateRequest, fleet: &dyn Fleet, now: Timestamp) -
     };
     if let Some(refused) = since("Denied").or(since("Failed")) {
         return if older(refused, KEEP_REFUSED) {
-            Action::Remove("it was refused a while ago")
+            Action::Remove("denied or failed over an hour ago")
         } else {
             Action::Leave
         };
@@ -43,31 +43,31 @@ pub fn decide(request: &CertificateRequest, fleet: &dyn Fleet, now: Timestamp) -
     if let Some(approved) = since("Approved") {
         return if request.is_issued() {
             if older(approved, KEEP_ISSUED) {
-                Action::Remove("it was issued a while ago")
+                Action::Remove("issued over an hour ago")
             } else {
                 Action::Leave
             }
         } else if request.spec.signer_name == AGENT_SIGNER {
             Action::Sign
         } else if older(approved, KEEP_PENDING) {
-            Action::Remove("nobody has signed it")
+            Action::Remove("not signed in time")
         } else {
             Action::Leave
         };
     }
     if older(created, KEEP_PENDING) {
-        return Action::Remove("nobody has approved it");
+        return Action::Remove("not approved in time");
     }
     match judge(request, fleet) {
         Verdict::Approve { cluster, why } => Action::Approve { cluster, why },
         Verdict::Forbid(why) => Action::Deny(why),
-        // What is not an agent's request may be meant for another signer, and is an administrator's to judge.
+        // Another user's request may be meant for a different signer, so it is left to an administrator.
         Verdict::Refuse(why) if is_fixed(request) => Action::Deny(why),
         Verdict::Refuse(_) | Verdict::Ask => Action::Leave,
     }
 }
 
-/// By an agent or a newcomer, who may ask for nothing but an agent's certificate.
+/// Returns whether the requester is an agent or a bootstrap token user, who may request only an agent's certificate.
 fn is_fixed(request: &CertificateRequest) -> bool {
     use evenkeel_shared::identity::{AGENTS_GROUP, BOOTSTRAP_GROUP};
     request
@@ -115,7 +115,7 @@ mod tests {
         );
         let next_day = "2030-01-02T00:00:01Z";
         for (what, request, now, expected) in [
-            ("a newcomer's", newcomer("south"), noon, "Approve"),
+            ("a new agent's", newcomer("south"), noon, "Approve"),
             (
                 "one for a name that is taken",
                 newcomer("north"),

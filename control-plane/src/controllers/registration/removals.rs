@@ -1,7 +1,7 @@
-//! Clusters that were removed from the fleet, and when. What was given out for one before that counts for nothing: neither
-//! its agent's certificate nor a token brings it back.
+//! Records which clusters were removed from the fleet, and when. A removal revokes the credentials that were issued before it:
+//! neither the agent's certificate nor an older token can register the cluster again.
 //!
-//! They are kept in the store, beside its objects, so that every process that shares it knows them, and a backup too.
+//! The record is part of the store's state, so all replicas share it and backups include it.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -13,37 +13,37 @@ use serde::{Deserialize, Serialize};
 
 use super::signer::Lifetimes;
 
-/// The name under which the store keeps them.
+/// The key of the record in the store's state.
 const NAME: &str = "enrol/removed-clusters";
-/// How many are remembered: of more, the last ones. All of them fit into one request to etcd.
+/// The maximum number of removals on record, so that they fit into one etcd request. The oldest is dropped first.
 const MOST: usize = 10_000;
 
-/// When a cluster was removed, in whole seconds, as certificates and objects have their times.
+/// When a cluster was removed, in whole seconds like the times in certificates and objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Removal {
-    /// When somebody asked for it. A token from until then is of no use any more; one that is made while the cluster is on its
-    /// way out is to bring it back.
+    /// When the deletion was requested. Tokens created up to then are revoked, but a token created while the cluster is
+    /// terminating can register it again.
     #[serde(with = "second::required")]
     pub asked: Timestamp,
-    /// When it was gone. Until then its agent was needed, and may have renewed its certificate.
+    /// When the deletion completed. The agent was needed until then, and may have renewed its certificate.
     #[serde(with = "second::required")]
     pub done: Timestamp,
 }
 
-/// See the [module](self).
+/// The record of removed clusters.
 pub struct Removals {
     store: Store,
     read: Mutex<Read>,
-    /// All are kept in one piece: who adds to it reads and writes it alone.
+    /// Serializes updates, because each one reads and rewrites the whole record.
     adding: tokio::sync::Mutex<()>,
 }
 
-/// What the store had when it was last looked at.
+/// The decoded record as it was last read from the store.
 #[derive(Clone, Default)]
 struct Read {
     text: Bytes,
     removals: Arc<BTreeMap<String, Removal>>,
-    /// Counts the texts.
+    /// Increases whenever the stored text changes.
     edition: u64,
 }
 
@@ -59,11 +59,11 @@ impl Removals {
     fn read(&self) -> Read {
         let mut read = self.read.lock();
         let text = self.store.state(NAME).unwrap_or_default();
-        // The store replaces the text as a whole, and this one is held: the same place is the same text.
+        // The store replaces the text as a whole and this cache keeps the old buffer alive, so an equal pointer means equal text.
         if text.as_ptr() != read.text.as_ptr() || text.len() != read.text.len() {
             let removals = match serde_json::from_slice(&text) {
                 Err(error) if !text.is_empty() => {
-                    tracing::error!(%error, "which clusters were removed cannot be read");
+                    tracing::error!(%error, "failed to decode the record of removed clusters, so their old credentials are not revoked");
                     BTreeMap::new()
                 }
                 removals => removals.unwrap_or_default(),
@@ -77,18 +77,17 @@ impl Removals {
         read.clone()
     }
 
-    /// When a cluster was last removed.
+    /// Returns the last removal of a cluster.
     pub fn of(&self, cluster: &str) -> Option<Removal> {
         self.read().removals.get(cluster).copied()
     }
 
-    /// Another one after each removal.
+    /// Returns a number that changes with every removal.
     pub fn edition(&self) -> u64 {
         self.read().edition
     }
 
-    /// Remembers that a cluster is removed now, for as long as a certificate that it had may live. Only one who acts for all
-    /// may call this.
+    /// Records that a cluster is removed. The entry is kept for the maximum certificate lifetime. Only the leader may call this.
     pub async fn remember(
         &self,
         leader: Option<&Fence>,

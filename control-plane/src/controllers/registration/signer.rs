@@ -1,4 +1,4 @@
-//! Signing requests for client certificates that were approved.
+//! Signs approved requests for client certificates.
 
 use std::time::Duration;
 
@@ -11,25 +11,25 @@ use rcgen::{
 use super::csr::{CertificateRequest, Subject};
 use crate::pki::{Authority, subject};
 
-/// How long client certificates live.
+/// The lifetimes of client certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lifetimes {
-    /// Where a request says nothing.
+    /// The lifetime for a request without `expirationSeconds`.
     pub default: Duration,
-    /// Where it asks for more.
+    /// The cap on the lifetime that a request may ask for.
     pub max: Duration,
 }
 
-/// The least that a request may ask for, as the reference server has it.
+/// The minimum lifetime, which is the same as in Kubernetes.
 const MIN: Duration = Duration::from_mins(10);
 
 impl Lifetimes {
-    /// The longest that there is: a month.
+    /// The upper limit of any lifetime: 30 days.
     pub const MAX: Duration = Duration::from_hours(30 * 24);
 }
 
 impl Default for Lifetimes {
-    /// A week, which an agent renews long before, and which outlasts a member that is cut off over some days.
+    /// The default is one week. An agent renews well before that, and a member can be disconnected for several days.
     fn default() -> Self {
         Self {
             default: Duration::from_hours(7 * 24),
@@ -49,7 +49,7 @@ impl Lifetimes {
     }
 }
 
-/// Signs an approved request. The error is for its `Failed` condition.
+/// Signs an approved request. An error becomes the message of its `Failed` condition.
 pub fn sign(
     authority: &Authority,
     request: &CertificateRequest,
@@ -82,17 +82,17 @@ pub fn sign(
     Ok(crate::pki::certificate_pem(certificate.der()))
 }
 
-/// What this signer puts into a certificate: a client's identity and nothing more.
+/// Checks that a request asks for a client identity and nothing more.
 fn check(request: &CertificateRequest, wanted: &Subject) -> Result<(), String> {
     if request.spec.signer_name != AGENT_SIGNER {
-        return Err(format!("only {AGENT_SIGNER} signs here"));
+        return Err(format!("signerName must be {AGENT_SIGNER}"));
     }
     for usage in &request.spec.usages {
         if !matches!(
             usage.as_str(),
             "client auth" | "digital signature" | "key encipherment"
         ) {
-            return Err(format!("the usage \"{usage}\" is not a client's"));
+            return Err(format!("the usage \"{usage}\" is not allowed"));
         }
     }
     if !request
@@ -104,7 +104,7 @@ fn check(request: &CertificateRequest, wanted: &Subject) -> Result<(), String> {
         return Err("the usage \"client auth\" is missing".into());
     }
     if let Some(extension) = wanted.foreign_extension {
-        return Err(format!("a client's certificate carries no {extension}"));
+        return Err(format!("a client certificate must not contain {extension}"));
     }
     if wanted.organizations.len() > 1 || wanted.has_more {
         return Err(
@@ -166,11 +166,11 @@ mod tests {
         for (request, expected) in [
             (
                 spec("signerName", "kubernetes.io/kubelet-serving".into()),
-                "signs here",
+                "signerName must be",
             ),
             (
                 spec("usages", json!(["client auth", "server auth"])),
-                "\"server auth\" is not a client's",
+                "\"server auth\" is not allowed",
             ),
             (
                 spec("usages", json!(["digital signature"])),

@@ -1,4 +1,4 @@
-//! Bootstrap tokens for joining: their Secrets, and what is printed for whoever runs the agent.
+//! Creates bootstrap tokens and their Secrets, and renders the command and the manifest that join a cluster.
 
 use std::{fmt::Write as _, time::Duration};
 
@@ -15,33 +15,33 @@ use serde_json::{Value, json};
 
 use super::approver::{BOUND_CLUSTER, bad_cluster_name};
 
-/// How long a token can be used where nothing else is said.
+/// The default lifetime of a token.
 pub const DEFAULT_TTL: Duration = Duration::from_hours(24);
-/// Where the Secrets of tokens are.
+/// The API path of the Secrets that hold bootstrap tokens.
 pub const SECRETS_PATH: &str = "/api/v1/namespaces/kube-system/secrets";
 
-/// What a token is to be.
+/// The parameters of a new token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewToken {
     pub description: String,
-    /// `None`: it does not expire.
+    /// The token's lifetime, or `None` if it never expires.
     pub ttl: Option<Duration>,
-    /// The one cluster that it may enrol. `None`: any that is new.
+    /// The only cluster that the token may register. With `None`, it may register any new cluster.
     pub cluster: Option<String>,
 }
 
-/// Why a token cannot be made.
+/// The reason why a token cannot be created.
 #[derive(Debug, thiserror::Error)]
 pub enum TokenError {
     #[error("cluster name \"{name}\": {reason}")]
     ClusterName { name: String, reason: String },
-    #[error("the time to live is out of range")]
+    #[error("the token's TTL is out of range")]
     Ttl,
-    #[error("the system gives no random numbers")]
+    #[error("failed to get random numbers from the operating system")]
     Random,
 }
 
-/// A token that was just drawn; its Secret is yet to be created.
+/// A newly generated token whose Secret has not been created yet.
 #[derive(Clone, Debug)]
 pub struct IssuedToken {
     pub token: BootstrapToken,
@@ -50,7 +50,7 @@ pub struct IssuedToken {
 }
 
 impl NewToken {
-    /// Draws a token.
+    /// Generates a random token and its Secret.
     pub fn issue(&self, now: Timestamp) -> Result<IssuedToken, TokenError> {
         if let Some(name) = &self.cluster
             && let Some(reason) = bad_cluster_name(name)
@@ -102,30 +102,30 @@ impl NewToken {
 }
 
 impl IssuedToken {
-    /// The Secret to create, in JSON.
+    /// Returns the Secret to create, as JSON.
     pub fn secret(&self) -> &str {
         self.secret.reveal()
     }
 
-    /// `id.secret`: for the eyes of the one who asked for it.
+    /// Returns the token as `id.secret`. Show it only to the user who requested it.
     pub fn text(&self) -> String {
         format!("{}.{}", self.token.id, self.token.secret.reveal())
     }
 }
 
-/// Whole seconds, as kubeadm writes them.
+/// Formats a time in whole seconds, as kubeadm does.
 fn rfc3339(time: Timestamp) -> String {
     time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 
-/// Random lower-case letters and digits.
+/// Returns a random string of lower-case letters and digits.
 fn draw(length: usize) -> Result<String, TokenError> {
     const ALPHABET: &[u8; 36] = b"abcdefghijklmnopqrstuvwxyz0123456789";
     let mut text = String::with_capacity(length);
     while text.len() < length {
         let mut bytes = [0_u8; 32];
         fill(&mut bytes).map_err(|_| TokenError::Random)?;
-        // Above the last multiple of 36 the first letters would come more often.
+        // Bytes from the last multiple of 36 upwards are discarded, because they would bias the result.
         let letters = bytes
             .iter()
             .filter(|byte| **byte < 252)
@@ -135,12 +135,12 @@ fn draw(length: usize) -> Result<String, TokenError> {
     Ok(text)
 }
 
-/// The path of the Secret of a token, by its id.
+/// Returns the API path of the Secret for a token ID.
 pub fn secret_path(id: &str) -> String {
     format!("{SECRETS_PATH}/{}{id}", bootstrap::SECRET_PREFIX)
 }
 
-/// The tokens among the Secrets of a list, without their secrets' text. Others are left out.
+/// Returns the bootstrap tokens in a list of Secrets. Secrets of other types are skipped.
 pub fn listed(list: &Value) -> Vec<TokenRecord> {
     list["items"]
         .as_array()
@@ -151,7 +151,7 @@ pub fn listed(list: &Value) -> Vec<TokenRecord> {
         .collect()
 }
 
-/// The one cluster that a token may enrol.
+/// Returns the cluster to which a token is bound, if any.
 pub fn bound_cluster(record: &TokenRecord) -> Option<&str> {
     let name = BOUND_CLUSTER.strip_prefix(bootstrap::EXTRA_PREFIX)?;
     record
@@ -161,17 +161,17 @@ pub fn bound_cluster(record: &TokenRecord) -> Option<&str> {
         .map(|(_, value)| value.as_str())
 }
 
-/// Everything that an agent is told to join.
+/// The settings that an agent needs to join.
 #[derive(Clone, Debug)]
 pub struct Joining<'a> {
-    /// `https://host:port`, as the member reaches it.
+    /// The control plane's URL as the member reaches it, in the form `https://host:port`.
     pub server: &'a str,
     pub token: &'a IssuedToken,
-    /// `sha256:<hex>`.
+    /// The hash of the CA's public key, as `sha256:<hex>`.
     pub ca_pin: &'a str,
-    /// `None`: to be filled in.
+    /// The cluster's name. With `None`, the output has a placeholder for the user to replace.
     pub cluster: Option<&'a str>,
-    /// What the agent's pod runs.
+    /// The agent's container image.
     pub image: &'a str,
 }
 
@@ -180,7 +180,7 @@ impl Joining<'_> {
         self.cluster.unwrap_or("CLUSTER-NAME")
     }
 
-    /// The one line that joins a cluster.
+    /// Returns the agent's command line for joining.
     pub fn command(&self) -> String {
         format!(
             "evenkeel-agent --server {} --token {} --ca-pin {} --cluster-name {}",
@@ -191,7 +191,7 @@ impl Joining<'_> {
         )
     }
 
-    /// A manifest with `{{server}}`, `{{token}}`, `{{ca_pin}}`, `{{cluster_name}}` and `{{image}}` filled in.
+    /// Returns `template` with `{{server}}`, `{{token}}`, `{{ca_pin}}`, `{{cluster_name}}` and `{{image}}` filled in.
     pub fn manifest(&self, template: &str) -> String {
         let mut filled = String::with_capacity(template.len() + 256);
         let mut rest = template;

@@ -1,4 +1,4 @@
-//! The inside of a hosted cluster, by the cloud's way in.
+//! A client for a hosted cluster's API server, which uses the cluster credentials that the cloud issues.
 
 use std::{future::Future, time::Duration};
 
@@ -13,19 +13,19 @@ use rustls::pki_types::{CertificateDer, pem::PemObject};
 use serde::Deserialize;
 use serde_json::Value;
 
-/// For one request.
+/// The timeout of one request.
 const DEADLINE: Duration = Duration::from_secs(20);
 
-/// Why nothing can be done in there.
+/// An error in accessing the hosted cluster's API server.
 #[derive(Debug, thiserror::Error)]
 pub enum MemberError {
-    #[error("the cloud's way in cannot be used: {0}")]
+    #[error("invalid cluster credentials from the cloud: {0}")]
     Access(String),
     #[error("{what}: {error}")]
     Refused { what: String, error: String },
-    #[error("{0}: no answer in time")]
+    #[error("{0}: the request to the hosted cluster timed out")]
     Late(String),
-    #[error("the agent's manifest: {0}")]
+    #[error("invalid agent manifest: {0}")]
     Manifest(String),
 }
 
@@ -42,9 +42,9 @@ impl Member {
         let authorities = CertificateDer::pem_slice_iter(&access.ca)
             .map(|certificate| certificate.map(|certificate| certificate.to_vec()))
             .collect::<Result<Vec<_>, _>>()
-            .map_err(|_| wrong("its authority is no PEM".into()))?;
+            .map_err(|_| wrong("the CA is not valid PEM".into()))?;
         if authorities.is_empty() {
-            return Err(wrong("it names no authority".into()));
+            return Err(wrong("the CA is missing".into()));
         }
         let mut config = Config::new(url);
         config.root_cert = Some(authorities);
@@ -60,25 +60,25 @@ impl Member {
         Ok(Self(client))
     }
 
-    /// The cluster's id: the uid of its namespace kube-system.
+    /// Returns the cluster's ID, which is the UID of its `kube-system` namespace.
     pub async fn id(&self) -> Result<String, MemberError> {
         let kind = ApiResource::from_gvk(&GroupVersionKind::gvk("", "v1", "Namespace"));
         let namespaces = Api::<DynamicObject>::all_with(self.0.clone(), &kind);
-        let what = "the namespace kube-system";
+        let what = "Namespace kube-system";
         let namespace = in_time(what, false, namespaces.get("kube-system")).await?;
         namespace.metadata.uid.ok_or_else(|| MemberError::Refused {
             what: what.into(),
-            error: "it has no uid".into(),
+            error: "UID is missing".into(),
         })
     }
 
-    /// Applies the objects of a manifest, in its order. What somebody else has set is taken over.
+    /// Applies the objects of a manifest in order, with server-side apply and forced field ownership.
     pub async fn apply(&self, manifest: &str) -> Result<(), MemberError> {
         let parameters = PatchParams::apply(well_known::CONTROL_PLANE_MANAGER).force();
         for document in manifest.split("\n---\n") {
-            // The parser's words may quote the document, which may hold a token.
-            let broken = || MemberError::Manifest("a document is no object".into());
-            // By way of JSON, in which whole numbers stay whole.
+            // The parser's error is dropped, because it may quote the document, which may contain a token.
+            let broken = || MemberError::Manifest("a document is not an object".into());
+            // Converting through a JSON value keeps integers as integers.
             let object = serde_saphyr::from_str::<Value>(document).map_err(|_| broken())?;
             let object = DynamicObject::deserialize(object).map_err(|_| broken())?;
             let types = object.types.clone().unwrap_or_default();
@@ -99,7 +99,7 @@ impl Member {
     }
 }
 
-/// A request with its deadline. Of a `secret` nothing that was answered is told but the code.
+/// Runs a request with a timeout. If `secret` is set, an API error is reduced to its status code, so that no data leaks.
 async fn in_time<T>(
     what: &str,
     secret: bool,
@@ -111,7 +111,7 @@ async fn in_time<T>(
         Ok(Err(error)) => Err(MemberError::Refused {
             what: what.to_owned(),
             error: match error {
-                kube::Error::Api(status) if secret => format!("refused with {}", status.code),
+                kube::Error::Api(status) if secret => format!("rejected with HTTP {}", status.code),
                 kube::Error::Api(status) => status.message,
                 error => error.to_string(),
             },

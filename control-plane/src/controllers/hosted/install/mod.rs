@@ -1,5 +1,5 @@
-//! Installs the agent into hosted clusters that ask for it (`spec.installAgent`): by the cloud's own way in, and with a
-//! join token that is good for this cluster alone, for an hour, and that goes once it has joined.
+//! Installs the agent in hosted clusters that set `spec.installAgent`, using cluster credentials from the cloud. The agent gets
+//! a bootstrap token that is valid for one hour and for this cluster only, and that is deleted once the cluster has joined.
 
 mod member;
 mod step;
@@ -29,27 +29,27 @@ use crate::controllers::registration::{
     token::{Joining, NewToken, TokenError},
 };
 
-/// A label of the Secrets of join tokens: the uid of the HostedCluster that they were drawn for.
+/// The label on a bootstrap token's Secret that holds the UID of the HostedCluster for which it was created.
 const FOR: &str = "hosted.evenkeel.io/joins";
 
-/// Why an agent was not installed. Nothing of a token is in it.
+/// The reason why an agent was not installed. It never contains a token.
 #[derive(Debug, thiserror::Error)]
 enum InstallError {
-    #[error("the cloud gives no way in: {0}")]
+    #[error("failed to get cluster credentials from the cloud: {0}")]
     Access(CloudError),
     #[error(transparent)]
     Member(#[from] MemberError),
     #[error(transparent)]
     Token(#[from] TokenError),
-    #[error("the join token cannot be kept: {0}")]
+    #[error("failed to create or delete the bootstrap token's Secret: {0}")]
     Kept(String),
-    #[error("where this control plane is cannot be read: {0}")]
+    #[error("failed to read ConfigMap kube-public/cluster-info: {0}")]
     Info(String),
-    #[error("the Cluster {name} is another one: its id is {id}")]
+    #[error("Cluster {name} already exists and belongs to a different cluster, with ID {id}")]
     Taken { name: String, id: String },
 }
 
-/// Sees to agents.
+/// Installs agents in hosted clusters.
 pub struct Installer {
     pub store: Store,
     pub client: Client,
@@ -57,15 +57,15 @@ pub struct Installer {
     pub clusters: Arc<Kind>,
     pub secrets: Arc<Kind>,
     pub config_maps: Arc<Kind>,
-    /// Which clusters were removed.
+    /// The registration index, which records removed clusters.
     pub joining: Arc<FleetView>,
-    /// What the agent's pod runs.
+    /// The agent's container image.
     pub image: String,
 }
 
 impl Installer {
-    /// Does what is to be done for a HostedCluster, if anything; the object as it is then. `connect` makes the client of
-    /// its cloud.
+    /// Takes the next installation step for a HostedCluster, if there is one. Returns the object if its status was updated.
+    /// `connect` creates the client of its cloud.
     pub async fn see_to(
         &self,
         object: &Value,
@@ -87,19 +87,19 @@ impl Installer {
         let wanted = match &outcome {
             Ok(Some(_)) => {
                 let message =
-                    "the agent is installed and has yet to join; it needs a node that takes pods";
+                    "the agent is installed but has not joined yet; it needs a schedulable node";
                 condition::new(TYPE, "True", INSTALLED, message, now)
             }
             Ok(None) => condition::new(TYPE, "True", JOINED, "the cluster has joined", now),
             Err(error) => {
-                tracing::info!(hosted = name, %error, "an agent was not installed");
+                tracing::info!(hosted = name, %error, "failed to install agent");
                 condition::new(TYPE, "False", FAILED, &error.to_string(), now)
             }
         };
         let mut object = object.clone();
         let conditions = Vec::<Condition>::deserialize(&object["status"]["conditions"]);
         let mut conditions = conditions.unwrap_or_default();
-        // Another token's hour begins, although the status stays.
+        // A new token is valid for another hour, so reset `lastTransitionTime` even though the status is unchanged.
         let again = matches!(&outcome, Ok(Some(_)));
         conditions.retain(|condition| {
             condition.type_ != TYPE || (condition.reason == wanted.reason && !again)
@@ -113,15 +113,15 @@ impl Installer {
         object["status"]["conditions"] = serde_json::to_value(conditions).ok()?;
         match self.client.update_status(&self.hosted, None, object).await {
             Ok(stored) => Some(stored),
-            // It is seen to again at its next turn.
+            // The next reconcile tries again.
             Err(failure) => {
-                tracing::info!(error = %failure.message, "what became of an agent was not written");
+                tracing::info!(error = %failure.message, "failed to update the AgentInstalled condition");
                 None
             }
         }
     }
 
-    /// The id of the Cluster of this name; `None`: there is none, or it has not joined.
+    /// Returns the ID of the Cluster with this name, or `None` if it does not exist or has not joined.
     fn cluster_id(&self, name: &str) -> Option<String> {
         let cluster = self
             .store
@@ -131,7 +131,7 @@ impl Installer {
         (!id.is_empty()).then(|| id.to_owned())
     }
 
-    /// Installs it; the id of the cluster comes back.
+    /// Installs the agent and returns the cluster's ID.
     async fn install(
         &self,
         name: &str,
@@ -157,7 +157,7 @@ impl Installer {
             .map_err(|failure| failure.message);
         let info = info.and_then(|info| ClusterInfo::read(&info));
         let info = info.map_err(InstallError::Info)?;
-        // One that an earlier try has left behind.
+        // Delete any token that an earlier attempt left behind.
         self.forget(object).await?;
         let issued = NewToken {
             description: format!("installs the agent of the hosted cluster {name}"),
@@ -181,11 +181,11 @@ impl Installer {
             image: &self.image,
         };
         member.apply(&joining.manifest(AGENT_MANIFEST)).await?;
-        tracing::info!(hosted = name, "an agent is installed");
+        tracing::info!(hosted = name, "agent installed");
         Ok(id)
     }
 
-    /// Takes back the tokens that were drawn for a HostedCluster.
+    /// Deletes the bootstrap tokens that were created for a HostedCluster.
     async fn forget(&self, object: &Value) -> Result<(), InstallError> {
         let kept = |failure: Failure| InstallError::Kept(failure.message);
         let uid = object["metadata"]["uid"].as_str().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! What is to be done about the agent of a hosted cluster.
+//! Decides the next step in installing a hosted cluster's agent, without I/O.
 
 use std::time::Duration;
 
@@ -8,30 +8,30 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde::Deserialize;
 use serde_json::Value;
 
-/// The condition.
+/// The type of the condition that reports the installation.
 pub const TYPE: &str = "AgentInstalled";
-/// It was brought there and has yet to join.
+/// The reason while the agent is installed but has not joined.
 pub const INSTALLED: &str = "Installed";
-/// It has joined.
+/// The reason once the agent has joined.
 pub const JOINED: &str = "Joined";
-/// It could not be brought there.
+/// The reason when the installation failed.
 pub const FAILED: &str = "Failed";
-/// For how long its token is good. One that has not joined by then is installed anew.
+/// The lifetime of the bootstrap token. An agent that has not joined by then is reinstalled.
 pub const INSTALL_FOR: Duration = Duration::from_hours(1);
 
-/// One step.
+/// The next action for a hosted cluster's agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// All is as it is to be, or it has to join yet.
+    /// No agent is requested, or it has joined, or it still has time to join.
     Nothing,
-    /// The agent is to be brought there.
+    /// Install or reinstall the agent.
     Install,
-    /// It has joined: its token is to go.
+    /// Delete the bootstrap token, because the agent has joined.
     Forget,
 }
 
-/// The next step of a HostedCluster. `cluster` is the id of the Cluster of the same name; `removed` is when somebody last deleted
-/// one of that name, and tokens from until then are of no use.
+/// Returns the next action for a HostedCluster. `cluster` is the ID of the Cluster with its name. `removed` is when a Cluster
+/// of that name was last deleted, which revoked all earlier tokens.
 pub fn step(
     object: &Value,
     cluster: Option<&str>,
@@ -72,7 +72,7 @@ mod tests {
 
     use super::*;
 
-    /// Regression: whoever deleted the Cluster before its token was taken back got it back an hour later.
+    /// If the Cluster is deleted before its token is, the agent must not have to wait an hour for a new token.
     #[test]
     fn a_token_from_before_the_removal_is_replaced_at_once() {
         let at = |time: &str| time.parse::<Timestamp>().unwrap();
@@ -107,7 +107,7 @@ mod tests {
                 Step::Install,
             ),
             (
-                "on its way",
+                "joining",
                 json!({"agentInstalled": "i", "conditions": at(INSTALLED, lately)}),
                 None,
                 Step::Nothing,
@@ -131,13 +131,13 @@ mod tests {
                 Step::Nothing,
             ),
             (
-                "made anew",
+                "Cluster deleted",
                 json!({"agentInstalled": "i", "conditions": at(JOINED, long_ago)}),
                 None,
                 Step::Install,
             ),
             (
-                "another of its name",
+                "name taken",
                 json!({"agentInstalled": "i", "conditions": at(INSTALLED, lately)}),
                 Some("j"),
                 Step::Install,
