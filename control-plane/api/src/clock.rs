@@ -1,8 +1,8 @@
-//! The wall clock, read in this one place. Rules take `now` as an argument.
+//! The crate's only access to the wall clock. All other logic takes `now` as an argument.
 
 use jiff::Timestamp;
 
-/// The time of day, for timestamps in objects.
+/// Returns the current time, for timestamps in objects.
 pub(crate) fn now() -> Timestamp {
     #[expect(
         clippy::disallowed_methods,
@@ -11,7 +11,7 @@ pub(crate) fn now() -> Timestamp {
     Timestamp::now()
 }
 
-/// As `metadata` has it: seconds, UTC.
+/// Formats a time as in `metadata`: RFC 3339 in UTC, with whole seconds.
 pub fn seconds(at: Timestamp) -> String {
     at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }

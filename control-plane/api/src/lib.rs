@@ -1,25 +1,23 @@
-//! A generic API server that behaves as the Kubernetes API conventions say, over a table of kinds.
+//! A generic API server that follows the Kubernetes API conventions, driven by a registry of kinds.
 //!
-//! A kind is data ([`kind::Kind`]): names, scope, columns, subresources, and a [`kind::Strategy`] for what differs.
-//! The server reads that table and knows no kind by name, so it serves the control plane and simulated members alike.
+//! A kind is data ([`kind::Kind`]): names, scope, columns, subresources, and a [`kind::Strategy`] for its own behaviour.
+//! The server knows no kind by name, so it serves both the control plane and simulated member clusters.
 //!
 //! - [`server`]: the server and its endpoints
-//! - [`kind`]: the table of kinds
-//! - [`object`]: objects as values: metadata, encoding, checks
-//! - [`request`]: paths, queries, bodies
-//! - [`render`]: how answers look
-//! - [`status`]: the one place where errors become a `Status`
-//! - [`auth`]: who asks (authentication) and whether they may (authorization)
+//! - [`kind`]: kinds and their registry
+//! - [`object`]: objects as JSON values: metadata, encoding, validation
+//! - [`request`]: parsing of paths, queries and bodies
+//! - [`render`]: encoding of responses
+//! - [`status`]: the conversion of errors to a `Status`
+//! - [`auth`]: authentication, authorization and admission
 //! - [`audit`]: the audit log
 //! - [`schema`]: the merge schemas of kinds
-//! - [`crd`]: kinds that are made while the server runs
-//! - [`structural::cel`]: the rules of schemas
-//! - [`structural`]: what the schemas of definitions say of values
+//! - [`crd`]: CustomResourceDefinitions, with structural schemas and CEL validation rules
 //! - [`openapi`]: the OpenAPI documents
 //! - [`patch`]: JSON patch, merge patch, strategic merge and server-side apply, as pure functions
 //! - [`protobuf`]: the envelope of protobuf bodies
-//! - [`loopback`]: the client of controllers in the same process
-//! - [`lifecycle`]: the controllers that every API server needs
+//! - [`loopback`]: the client for in-process controllers
+//! - [`lifecycle`]: the garbage collector and the namespace controller
 
 #![deny(missing_docs)]
 
@@ -50,6 +48,6 @@ mod user;
 pub use object::encode::{attributes_of, encode};
 pub use server::{Check, Lane, LaneOf, Limits, Role, Route, Server, ServerBuilder, VersionInfo};
 
-/// Lists and watches go out in pieces of about so many bytes. It fits a frame of HTTP/2 and a record of TLS, and stays below the
-/// blocks for which allocators ask the system each time.
+/// The approximate size in bytes of the chunks of list and watch responses. A chunk fits in one HTTP/2 frame and one TLS record,
+/// and is too small for allocators to request it directly from the operating system.
 pub const PIECE: usize = 14_000;

@@ -1,5 +1,5 @@
-//! The client of controllers in the same process: the same way as requests from the network take below HTTP and below
-//! authorization, so that defaults, checks, field ownership and admission are the same.
+//! The loopback client for in-process controllers. It skips HTTP and authorization but otherwise takes the same path as a network
+//! request, so defaulting, validation, field management and admission are identical.
 
 use std::sync::Arc;
 
@@ -26,16 +26,16 @@ use crate::{
     status::Failure,
 };
 
-/// What must be true of an object that is to be deleted.
+/// The preconditions of a deletion.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Preconditions {
-    /// It must have this uid.
+    /// The UID that the object must have.
     pub uid: Option<String>,
-    /// It must stand at this revision.
+    /// The resourceVersion that the object must have.
     pub resource_version: Option<String>,
 }
 
-/// A client inside the process, acting as one user. Nothing that it does is refused for lack of rights.
+/// An in-process client that acts as one user and bypasses authorization.
 #[derive(Clone)]
 pub struct Client {
     server: Arc<Server>,
@@ -45,8 +45,8 @@ pub struct Client {
 }
 
 impl Client {
-    /// `user`: who admission sees; the audit log has requests from the network only. Its name owns the fields that are written, unless
-    /// [`as_manager`](Self::as_manager) says otherwise.
+    /// Creates a client that admission sees as `user`. The user's name is the field manager, unless
+    /// [`as_manager`](Self::as_manager) overrides it. Loopback requests do not appear in the audit log.
     pub fn new(server: Arc<Server>, user: Arc<UserInfo>) -> Self {
         let manager = user.name.as_str().into();
         Self {
@@ -57,26 +57,26 @@ impl Client {
         }
     }
 
-    /// The same client, acting for all processes that share the store: it changes nothing once another one leads.
+    /// Fences the client's writes by a leadership term: they fail once another replica is the leader.
     #[must_use]
     pub fn leading(mut self, leader: Option<Fence>) -> Self {
         self.leader = leader;
         self
     }
 
-    /// The same client under another field manager.
+    /// Sets the client's field manager.
     #[must_use]
     pub fn as_manager(mut self, manager: &str) -> Self {
         self.manager = manager.into();
         self
     }
 
-    /// What its writes are conditional on, if it acts for all.
+    /// Returns the leadership term that fences the client's writes, if any.
     pub fn leader(&self) -> Option<&Fence> {
         self.leader.as_ref()
     }
 
-    /// The server that it works with.
+    /// Returns the server that the client calls.
     pub fn server(&self) -> &Arc<Server> {
         &self.server
     }
@@ -113,7 +113,7 @@ impl Client {
         }
     }
 
-    /// Reads an object. Absent: a failure with code 404.
+    /// Gets an object. Fails with code 404 if it does not exist.
     pub async fn get(
         &self,
         kind: &Arc<Kind>,
@@ -125,7 +125,7 @@ impl Client {
         Ok(answer.into_value(kind))
     }
 
-    /// Lists the objects of a namespace, or of all; `label_selector` may be empty.
+    /// Lists the objects in one namespace or in all. `label_selector` may be empty.
     pub async fn list(
         &self,
         kind: &Arc<Kind>,
@@ -145,7 +145,7 @@ impl Client {
             .collect())
     }
 
-    /// Creates an object; what was stored comes back.
+    /// Creates an object and returns it as stored.
     pub async fn create(
         &self,
         kind: &Arc<Kind>,
@@ -156,7 +156,7 @@ impl Client {
         Ok(answer.into_value(kind))
     }
 
-    /// [`create`](Self::create) for who writes thousands of them, and does not look at what was stored: it is not read back.
+    /// Like [`create`](Self::create), but does not decode the result, which is cheaper for bulk writes.
     pub async fn add(
         &self,
         kind: &Arc<Kind>,
@@ -177,7 +177,7 @@ impl Client {
         create::create(&self.server, &call, &WriteOptions::default(), object.into()).await
     }
 
-    /// Replaces an object. With `metadata.resourceVersion` it is conditional; a conflict has code 409.
+    /// Updates an object, conditionally if it has a `metadata.resourceVersion`. A conflict has code 409.
     pub async fn update(
         &self,
         kind: &Arc<Kind>,
@@ -188,7 +188,7 @@ impl Client {
         Ok(answer.into_value(kind))
     }
 
-    /// [`update`](Self::update) for who does not look at what was stored.
+    /// Like [`update`](Self::update), but does not decode the result.
     pub async fn replace(
         &self,
         kind: &Arc<Kind>,
@@ -209,7 +209,7 @@ impl Client {
         Ok(answer.into_value(kind))
     }
 
-    /// [`update_status`](Self::update_status) for who does not look at what was stored.
+    /// Like [`update_status`](Self::update_status), but does not decode the result.
     pub async fn replace_status(
         &self,
         kind: &Arc<Kind>,
@@ -233,8 +233,8 @@ impl Client {
         update::update(&self.server, &call, &WriteOptions::default(), object.into()).await
     }
 
-    /// Puts the next state of an object in the place of the one that its `metadata.resourceVersion` names, as it is: for
-    /// what no request may write. A conflict has code 409.
+    /// Stores an object without defaulting, validation or admission, for changes that no API request may make. The write is
+    /// conditional on `metadata.resourceVersion`, which is required. A conflict has code 409.
     pub async fn put_as_is(
         &self,
         kind: &Arc<Kind>,
@@ -244,7 +244,7 @@ impl Client {
         let name = meta::name(&object).to_owned();
         let call = self.call(kind, "update", namespace, &name, None);
         let Some(revision) = write::condition(&object)? else {
-            return Err(Failure::internal("what is put as it is names its state"));
+            return Err(Failure::internal("metadata.resourceVersion is required"));
         };
         write::complete(&mut object, kind);
         let change = Change::Put(encode::encode(&object, kind));
@@ -255,7 +255,7 @@ impl Client {
         Ok(encode::decode(&stored, kind))
     }
 
-    /// Merges a patch into an object, or into a part of it (`status`, `scale`).
+    /// Applies a JSON merge patch to an object or to a subresource (`status`, `scale`).
     pub async fn patch_merge(
         &self,
         kind: &Arc<Kind>,
@@ -311,7 +311,7 @@ impl Client {
         Ok(answer.into_value(kind))
     }
 
-    /// Deletes an object, or marks it for deletion when finalizers hold it. Dependents are collected in the background.
+    /// Deletes an object, or marks it for deletion if it has finalizers. Dependents are collected in the background.
     pub async fn delete(
         &self,
         kind: &Arc<Kind>,
@@ -323,7 +323,7 @@ impl Client {
             .await
     }
 
-    /// Deletes an object that was listed, and no namesake that came since: that is a conflict.
+    /// Deletes a listed object with a UID precondition, so that a recreated object of the same name causes a conflict.
     pub(crate) async fn delete_listed(
         &self,
         kind: &Arc<Kind>,
@@ -358,7 +358,7 @@ impl Client {
     }
 }
 
-/// An object with the version and kind of its kind.
+/// Sets the `apiVersion` and `kind` of an object.
 fn named(mut object: Value, kind: &Kind) -> Value {
     if let Some(fields) = object.as_object_mut() {
         fields.insert("apiVersion".into(), kind.api_version().into());

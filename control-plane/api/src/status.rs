@@ -1,33 +1,33 @@
-//! Errors as clients see them: a `Status` with code, reason, details and causes.
+//! API errors, which clients receive as a `Status` with a code, reason, details and causes.
 
 use evenkeel_shared::field::FieldError;
 use http::StatusCode;
 use serde_json::{Value, json};
 
-/// A failure names no further causes once it has so many bytes of them.
+/// The total size of causes, in bytes, after which an `Invalid` error lists no further ones.
 pub const MAX_TOLD: usize = 1 << 20;
 
-/// A request that failed. `body()` is the Status that goes out.
+/// An API error. [`body`](Self::body) returns the Status object for the response.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Failure {
     /// The HTTP status code.
     pub code: StatusCode,
-    /// `NotFound`, `Conflict`, …; empty when the reference server sends none.
+    /// The machine-readable reason, such as `NotFound` or `Conflict`. It is empty where kube-apiserver sends none.
     pub reason: &'static str,
-    /// For people.
+    /// The human-readable message.
     pub message: String,
-    /// `null` when there are none.
+    /// The `details` of the Status, or `null` if there are none.
     pub details: Value,
     /// Seconds for a Retry-After header.
     pub retry_after: Option<u32>,
-    /// Where a list whose snapshot is gone may go on, inconsistently.
+    /// The token with which a client can continue an expired list, at the cost of consistency.
     pub continue_: Option<Box<str>>,
     /// Texts for Warning headers.
     pub warnings: Box<[String]>,
 }
 
 impl Failure {
-    /// A failure with a code, a reason and a text, and nothing else.
+    /// Creates an error with only a code, a reason and a message.
     pub fn new(code: StatusCode, reason: &'static str, message: impl Into<String>) -> Self {
         Self {
             code,
@@ -40,14 +40,14 @@ impl Failure {
         }
     }
 
-    /// The same with `details`.
+    /// Sets the `details`.
     #[must_use]
     pub fn with_details(mut self, details: Value) -> Self {
         self.details = details;
         self
     }
 
-    /// The same with texts for Warning headers before its own.
+    /// Prepends texts for Warning headers.
     #[must_use]
     pub fn with_warnings(mut self, warnings: impl IntoIterator<Item = String>) -> Self {
         let own = std::mem::take(&mut self.warnings);
@@ -73,14 +73,14 @@ impl Failure {
         }
     }
 
-    /// 404: there is no such object.
+    /// Returns the 404 error for an object that does not exist.
     pub fn not_found(group: &str, plural: &str, name: &str) -> Self {
         let message = format!("{} \"{name}\" not found", Self::qualified(group, plural));
         Self::new(StatusCode::NOT_FOUND, "NotFound", message)
             .with_details(Self::about(group, plural, name))
     }
 
-    /// 409: there is one already.
+    /// Returns the 409 error for an object that already exists.
     pub fn already_exists(group: &str, plural: &str, name: &str) -> Self {
         let message = format!(
             "{} \"{name}\" already exists",
@@ -90,7 +90,7 @@ impl Failure {
             .with_details(Self::about(group, plural, name))
     }
 
-    /// A stale resourceVersion, or a failed precondition, `why` in the reference server's words.
+    /// Returns the 409 error for a stale resourceVersion or a failed precondition. `why` uses the wording of kube-apiserver.
     pub fn conflict(group: &str, plural: &str, name: &str, why: &str) -> Self {
         let message = format!(
             "Operation cannot be fulfilled on {} \"{name}\": {why}",
@@ -100,14 +100,14 @@ impl Failure {
             .with_details(Self::about(group, plural, name))
     }
 
-    /// 400: the request makes no sense.
+    /// Returns the 400 error for a malformed request.
     pub fn bad_request(message: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "BadRequest", message)
     }
 
-    /// Validation failed: one cause per error. `kind` is the Kind, not the plural.
+    /// Returns the 422 error for failed validation, with one cause for each field error. `kind` is the Kind, not the plural.
     pub fn invalid(group: &str, kind: &str, name: &str, errors: &[FieldError]) -> Self {
-        // Each text once, though each cause stays: the reference server counts some checks twice.
+        // Only the message is deduplicated, not the causes: kube-apiserver runs some checks twice and lists both results.
         let mut bytes = 0;
         let told = errors.iter().take_while(|error| {
             let more = bytes + error.path.len() + error.message.len();
@@ -135,7 +135,7 @@ impl Failure {
         Self::new(StatusCode::UNPROCESSABLE_ENTITY, "Invalid", message).with_details(details)
     }
 
-    /// `message` is the whole text behind `forbidden: `-like prefixes; use [`crate::auth`] for authorization denials.
+    /// Returns a 403 error in which `why` follows `is forbidden: `. For authorization denials, use [`crate::auth`].
     pub fn forbidden(group: &str, plural: &str, name: &str, why: &str) -> Self {
         let qualified = Self::qualified(group, plural);
         let message = if name.is_empty() {
@@ -153,22 +153,22 @@ impl Failure {
         Self::new(StatusCode::FORBIDDEN, "Forbidden", message).with_details(details)
     }
 
-    /// 401: the credentials are not good.
+    /// Returns the 401 error for invalid credentials.
     pub fn unauthorized() -> Self {
         Self::new(StatusCode::UNAUTHORIZED, "Unauthorized", "Unauthorized")
     }
 
-    /// 500: a fault of the server.
+    /// Returns a 500 error with the reason `InternalError`.
     pub fn internal(message: impl Into<String>) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "InternalError", message)
     }
 
-    /// Options in the query or in the body of a DELETE that are not allowed; `kind` is `CreateOptions` and the like.
+    /// Returns the 422 error for invalid options in the query or in a DELETE body. `kind` is, for example, `CreateOptions`.
     pub fn options(kind: &str, errors: &[FieldError]) -> Self {
         Self::invalid("meta.k8s.io", kind, "", errors)
     }
 
-    /// A path of a built-in group that names nothing.
+    /// Returns the 404 error for an unknown path in a built-in API group.
     pub fn unknown_path() -> Self {
         Self::new(
             StatusCode::NOT_FOUND,
@@ -178,7 +178,7 @@ impl Failure {
         .with_details(json!({}))
     }
 
-    /// 405: the resource has no such verb.
+    /// Returns the 405 error for a verb that the resource does not support.
     pub fn method_not_allowed() -> Self {
         Self::new(
             StatusCode::METHOD_NOT_ALLOWED,
@@ -188,17 +188,17 @@ impl Failure {
         .with_details(json!({}))
     }
 
-    /// What the reference server sends as a bare 500 for some malformed input.
+    /// Returns a 500 error without a reason, as kube-apiserver sends it for some malformed input.
     pub fn bare_internal(message: impl Into<String>) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "", message)
     }
 
-    /// The store or the server has too much to do; the client is to come back.
+    /// Returns the 429 error for an overloaded store or server, which tells the client to retry after one second.
     pub fn busy(message: &str) -> Self {
         Self::busy_for(message, 1)
     }
 
-    /// The same, and in how many seconds.
+    /// Returns a 429 error that tells the client to retry after `seconds`.
     pub fn busy_for(message: &str, seconds: u32) -> Self {
         let mut failure = Self::new(StatusCode::TOO_MANY_REQUESTS, "TooManyRequests", message)
             .with_details(json!({"retryAfterSeconds": seconds}));
@@ -206,7 +206,7 @@ impl Failure {
         failure
     }
 
-    /// 503: the client is to come back.
+    /// Returns a 503 error that tells the client to retry after one second.
     pub fn unavailable(message: impl Into<String>) -> Self {
         let mut failure = Self::new(
             StatusCode::SERVICE_UNAVAILABLE,
@@ -218,7 +218,7 @@ impl Failure {
         failure
     }
 
-    /// The Status object.
+    /// Returns the Status object.
     pub fn body(&self) -> Value {
         let mut status = json!({
             "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",

@@ -1,4 +1,4 @@
-//! The line of one request.
+//! Builds the audit event of one request.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -16,30 +16,30 @@ use crate::{
     request::{body, body::Media},
 };
 
-/// A larger body, in bytes, is left out, and the line says so.
+/// The largest body that is logged, in bytes. A larger one is omitted, and the event is annotated as truncated.
 const LARGEST: usize = 256 << 10;
-/// A longer User-Agent is cut, in bytes.
+/// The length in bytes to which a User-Agent is truncated.
 const LONGEST_AGENT: usize = 1024;
 
-/// A request that is done, or whose answer has begun.
+/// A request that has completed, or whose response has started.
 pub(crate) struct Request<'a> {
     pub parts: &'a Parts,
     pub address: Option<IpAddr>,
-    /// Who sent it.
+    /// The authenticated user.
     pub asker: &'a Arc<UserInfo>,
-    /// Whom it was made as.
+    /// The effective user, after impersonation.
     pub user: &'a Arc<UserInfo>,
     pub attributes: &'a Attributes,
-    /// Of a resource whose content is never told.
+    /// Whether the resource holds secrets, so that error messages must not be logged.
     pub confidential: bool,
     pub record: &'a Record,
 }
 
-/// A line without its stage. It is kept as text: thousands of watches hold one.
+/// A serialized audit event that lacks its stage. Text is compact, and thousands of watches each hold one.
 pub(crate) struct Unfinished(Box<[u8]>);
 
 impl Unfinished {
-    /// The line of a stage.
+    /// Returns the complete log line for `stage`.
     pub fn at(&self, stage: &str, now: Timestamp) -> Vec<u8> {
         let end = format!(
             ",\"stage\":\"{stage}\",\"stageTimestamp\":\"{}\"}}",
@@ -54,7 +54,7 @@ fn micros(at: Timestamp) -> String {
 }
 
 impl Audit {
-    /// Logs a request and sets its `Audit-Id` header. For a watch, logs the start and returns what logs its end when dropped.
+    /// Logs a request and sets its `Audit-Id` header. For a watch, logs the start and returns a guard that logs the end.
     pub(crate) fn put<B>(
         &self,
         request: &Request<'_>,
@@ -132,7 +132,7 @@ impl Request<'_> {
     fn agent(&self) -> &str {
         let agent = self.parts.headers.get(header::USER_AGENT);
         let agent = agent.and_then(|agent| agent.to_str().ok());
-        // A text of a header is ASCII.
+        // `to_str` accepts only ASCII, so the cut cannot split a character.
         let agent = agent.unwrap_or_default();
         agent.get(..LONGEST_AGENT).unwrap_or(agent)
     }
@@ -142,7 +142,7 @@ impl Request<'_> {
             None => json!({"metadata": {}, "code": code}),
             Some(failure) => {
                 let mut status = failure.body();
-                // What is confidential is not told by a detour: errors quote what they are about.
+                // Error messages and details quote the object, so they would leak confidential content.
                 let told: &[&str] = if self.confidential {
                     &["metadata", "status", "reason", "code"]
                 } else {
@@ -156,7 +156,7 @@ impl Request<'_> {
         }
     }
 
-    /// Adds the bodies; whether one was too large.
+    /// Adds the request and response bodies to the event. Returns whether one was omitted as too large.
     fn bodies(&self, event: &mut Value, noted: &Noted) -> bool {
         let content_type = self.parts.headers.get(header::CONTENT_TYPE);
         let media = Media::parse(content_type.and_then(|type_| type_.to_str().ok()));
@@ -182,7 +182,7 @@ impl Request<'_> {
     }
 }
 
-/// A body as the value that it stands for; a body that stands for none is left out.
+/// Decodes a body according to its media type.
 fn read(body: &[u8], media: Media) -> Result<Value, String> {
     match media {
         Media::Protobuf => protobuf::object(body),

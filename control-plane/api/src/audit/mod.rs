@@ -1,18 +1,14 @@
-//! The audit log: who asked for what, when, and how it ended, one line of JSON each, in the shape of
-//! `audit.k8s.io/v1` Event.
+//! The audit log: one line of JSON for each event, in the format of `audit.k8s.io/v1` Event.
 //!
-//! - [`event`](self): the line of one request
-//! - [`record`](self): what is noted of a request while it is handled
-//!
-//! 1. A request has one line, at `ResponseComplete`; a watch has two, `ResponseStarted` too; one whose handler panicked
-//!    has `Panic`.
-//! 2. The level says how much: nothing, who and what, the request's body as well, and the answer of a write as well.
-//!    Answers of reads are never in it: they can be large, and tell nothing that happened.
-//! 3. Of resources that hold secrets there is never more than who and what, whatever the level, and of what went wrong
-//!    with them no more than the reason: errors quote what they are about.
-//! 4. Signs of life that went well have no line: a fleet of ten thousand sends thousands of them a second. One that was
-//!    refused has.
-//! 5. What a request did is never held up by its line: [`Sink::write`] does not wait.
+//! 1. A request is logged once, at stage `ResponseComplete`, or at `Panic` if its handler panicked. A watch is also logged at
+//!    `ResponseStarted`.
+//! 2. The [`Level`] selects what is logged: nothing, metadata, also the request body, or also the response to a write.
+//!    Responses to reads are never logged: they can be large, and they record no change.
+//! 3. Resources that hold secrets are logged at `Metadata` at most. Of their errors only the reason is logged, because error
+//!    messages quote the object.
+//! 4. Successful heartbeats are not logged: a fleet of ten thousand clusters sends thousands a second. Rejected heartbeats
+//!    are logged.
+//! 5. Logging never delays a request: [`Sink::write`] does not block.
 
 mod event;
 mod record;
@@ -25,16 +21,16 @@ pub(crate) use self::{
 };
 use crate::auth::{Attributes, UserInfo};
 
-/// How much of a request is in its line.
+/// The audit level: how much of a request is logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// Nothing: there is no line.
+    /// The request is not logged.
     None,
-    /// Who, what, when, and how it ended.
+    /// The user, verb, resource, timestamps and response status.
     Metadata,
-    /// The body of the request as well.
+    /// Metadata and the request body.
     Request,
-    /// The answer as well, of writes.
+    /// Metadata, the request body and, for writes, the response body.
     RequestResponse,
 }
 
@@ -49,28 +45,28 @@ impl Level {
     }
 }
 
-/// Takes lines.
+/// The audit backend, which receives serialized events.
 pub trait Sink: Send + Sync {
-    /// Takes a line, without a line feed at its end. Does not wait: when there is no room, the line is lost and counted.
+    /// Writes one line, which has no trailing newline. Must not block: if its buffer is full, the sink drops and counts the line.
     fn write(&self, line: Vec<u8>);
 }
 
-/// Whether a request is a sign of life.
+/// A predicate that returns whether a request is a heartbeat.
 pub type IsHeartbeat = Arc<dyn Fn(&UserInfo, &Attributes) -> bool + Send + Sync>;
 
-/// What is put into the log, and where it goes.
+/// The audit policy and backend.
 #[derive(Clone)]
 pub struct Audit {
-    /// The most that any line has.
+    /// The highest level at which any request is logged.
     pub level: Level,
-    /// Resources of which there is never more than [`Level::Metadata`]: group and plural, with a subresource behind a
-    /// slash where it is that alone (`("", "secrets")`, `("", "serviceaccounts/token")`).
+    /// Resources that are logged at [`Level::Metadata`] at most, as group and plural. `plural/subresource` matches only that
+    /// subresource: `("", "secrets")`, `("", "serviceaccounts/token")`.
     pub confidential: &'static [(&'static str, &'static str)],
-    /// Paths, and what lies below them, that have no line.
+    /// Non-resource paths that are not logged, including the paths below them.
     pub silent: &'static [&'static str],
-    /// Which requests are signs of life.
+    /// Identifies heartbeats, which are logged only if they fail.
     pub is_heartbeat: IsHeartbeat,
-    /// Where lines go.
+    /// The backend that receives the events.
     pub sink: Arc<dyn Sink>,
 }
 
@@ -84,7 +80,7 @@ impl Audit {
         })
     }
 
-    /// The level of a request.
+    /// Returns the level at which a request is logged.
     pub(crate) fn level_of(&self, attributes: &Attributes) -> Level {
         if attributes.resource.is_empty() {
             let is_silent = self.silent.iter().any(|silent| {

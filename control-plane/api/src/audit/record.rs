@@ -1,4 +1,4 @@
-//! What is noted of a request while it is handled.
+//! The audit context, which collects data for the audit event while a request is handled.
 
 use std::sync::Arc;
 
@@ -10,29 +10,29 @@ use parking_lot::Mutex;
 use super::{Level, Sink, event};
 use crate::{clock, status::Failure};
 
-/// A client that has an id of its own for what it does sends it, and finds it in the answer and in the log.
+/// The header in which a client may send its own audit ID. The response and the log then carry that ID.
 pub(crate) const ID: HeaderName = HeaderName::from_static("audit-id");
-/// A longer id of a client's own is not taken.
+/// The longest client-supplied audit ID, in bytes. A longer one is replaced by a generated ID.
 const LONGEST_ID: usize = 64;
 
-/// See the [module](self).
+/// The audit data of one request.
 pub(crate) struct Record {
     pub id: String,
     pub received: Timestamp,
     pub level: Level,
-    /// Whether it was allowed, and why. `None`: nobody was asked.
+    /// Whether the request was authorized, and the reason. `None` if no authorizer was consulted.
     pub decision: Option<(bool, String)>,
     pub failure: Option<Failure>,
     pub panicked: bool,
     noted: Mutex<Noted>,
 }
 
-/// What the verbs note.
+/// The data that verb handlers add to the audit context.
 #[derive(Clone, Default)]
 pub(super) struct Noted {
     pub request: Option<Bytes>,
     pub answer: Option<Bytes>,
-    /// The name of what was created, when the path does not have it.
+    /// The name of the created object, which the path of a POST lacks.
     pub name: String,
 }
 
@@ -78,7 +78,7 @@ impl Record {
     }
 }
 
-/// The line of a watch that goes on, for when it ends.
+/// A guard that logs the `ResponseComplete` event of a watch when it is dropped.
 pub(crate) struct Ending {
     pub line: event::Unfinished,
     pub sink: Arc<dyn Sink>,

@@ -1,4 +1,4 @@
-//! Kinds of which nothing is stored: who posts one is answered, or something is done.
+//! POST-only kinds that are never stored: reviews, which compute a response, and actions, which change other objects.
 
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
@@ -6,16 +6,16 @@ use serde_json::{Value, json};
 use super::RequestContext;
 use crate::{loopback::Client, status::Failure};
 
-/// A request that is answered and not stored: access reviews, token requests.
+/// The handler of a kind whose response is computed and not stored, such as an access review or a token request.
 pub trait Review: Send + Sync {
-    /// `body` is the decoded request; the answer goes out with 201.
+    /// Computes the response, which is sent with status 201. `body` is the decoded request.
     fn review(&self, ctx: RequestContext, body: Value) -> BoxFuture<'_, Result<Value, Failure>>;
 }
 
-/// POST changes stored objects and stores nothing of its own: `pods/eviction`, `pods/binding`.
+/// The handler of a POST that changes other objects and stores nothing itself, such as `pods/eviction` or `pods/binding`.
 pub trait Deed: Send + Sync {
-    /// Does what the decoded `body` asks for. `client` acts as who asks, and is refused nothing for lack of rights: the
-    /// right to the deed is all that is needed.
+    /// Performs the action that the decoded `body` requests. `client` acts as the requesting user but bypasses authorization:
+    /// the permission for the action itself is sufficient.
     fn perform(
         &self,
         client: Client,
@@ -24,7 +24,7 @@ pub trait Deed: Send + Sync {
     ) -> BoxFuture<'static, Result<Value, Failure>>;
 }
 
-/// The answer of a deed that is done.
+/// Returns the `Success` Status with which a completed action responds.
 pub fn done() -> Value {
     json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201})
 }

@@ -1,9 +1,9 @@
-//! The table of kinds: everything that the generic server knows about what it serves.
+//! The description of a kind: everything that the generic server knows about a resource that it serves.
 //!
-//! - [`registry`](self): all of them, as they come and go
-//! - [`derivation`](Derivation): kinds that are made of others
-//! - [`asked`](Review): kinds of which nothing is stored: reviews and deeds
-//! - [`part`](Subresource): parts of objects with paths of their own
+//! - [`Registry`]: the served kinds, which can change at run time
+//! - [`VirtualResource`]: kinds whose objects are computed from stored objects
+//! - [`Review`], [`ActionHandler`]: POST-only kinds that are never stored
+//! - [`Subresource`]: `status`, `scale` and other subresources
 
 mod action;
 mod registry;
@@ -27,47 +27,47 @@ use crate::{packed::Packed, protobuf, schema::TypeRef, status::Failure, user::Us
 /// Whether objects of a kind live in namespaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KindScope {
-    /// In a namespace.
+    /// Objects belong to a namespace.
     Namespaced,
-    /// In none.
+    /// Objects are cluster-scoped.
     Cluster,
 }
 
-/// Which names the objects of a kind may have.
+/// The validation rule for the names of a kind's objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NameRule {
     /// Dot-separated lower-case labels, 253 bytes at most: most kinds.
     DnsSubdomain,
     /// One lower-case label, 63 bytes at most: namespaces, services.
     DnsLabel,
-    /// Whatever fits in a path segment: the RBAC kinds.
+    /// Any valid path segment: the RBAC kinds.
     PathSegment,
 }
 
 /// One column of the Table that `kubectl get` prints.
 #[derive(Clone)]
 pub struct Column {
-    /// The head of the column.
+    /// The column header.
     pub name: Cow<'static, str>,
     /// `string`, `integer`, `number`, `boolean` or `date`.
     pub type_: Cow<'static, str>,
-    /// `int32`, `date-time`, …; mostly empty.
+    /// The OpenAPI format, such as `int32` or `date-time`. Usually empty.
     pub format: Cow<'static, str>,
     /// 0 is always shown, 1 with `-o wide`.
     pub priority: i32,
-    /// What it shows, for people.
+    /// The human-readable description.
     pub description: Cow<'static, str>,
-    /// Where its values come from.
+    /// The source of the column's values.
     pub cell: Cell,
 }
 
-/// Where the value of a cell comes from. The name column (`Name`, format `name`) is always first and not listed, unless
-/// a kind lists it where it wants it; an `Age` column is listed like any other.
+/// The source of a table cell's value. The `Name` column (format `name`) is implicit and comes first, unless a kind lists it
+/// at another position. An `Age` column is listed like any other.
 #[derive(Clone)]
 pub enum Cell {
-    /// A pointer into the object (`/spec/syncMode`); absent is an empty cell.
+    /// A JSON pointer into the object (`/spec/syncMode`). A missing value gives an empty cell.
     Pointer(&'static str),
-    /// The first value that a path of a definition finds.
+    /// The first match of the JSONPath of a CRD's printer column.
     Path(Arc<JsonPath>),
     /// Time since `/metadata/creationTimestamp`.
     Age,
@@ -75,54 +75,53 @@ pub enum Cell {
     Computed(fn(&Value, Timestamp) -> Value),
 }
 
-/// What a request is about, for hooks.
+/// The attributes of a request that are passed to [`Strategy`] hooks.
 #[derive(Clone, Debug)]
 pub struct RequestContext {
-    /// Who asks.
+    /// The requesting user.
     pub user: Arc<UserInfo>,
-    /// Of the object; `None` for kinds without.
+    /// The object's namespace, or `None` for a cluster-scoped kind.
     pub namespace: Option<String>,
-    /// Of the object; `None` before it has one.
+    /// The object's name, or `None` if the request path has no name.
     pub name: Option<String>,
-    /// `None` for the object itself.
+    /// The subresource, or `None` for the main resource.
     pub subresource: Option<String>,
     /// The time of the request.
     pub now: Timestamp,
-    /// Nothing will be stored.
+    /// Whether the request is a dry run, which stores nothing.
     pub dry_run: bool,
-    /// On creation: the client gave the object labels. Defaults may have added some since.
+    /// On create, whether the client itself set any labels. Defaulting may have added others since.
     pub labelled: bool,
 }
 
-/// What differs between kinds beyond data. All hooks are synchronous and pure: they see the object and the request.
-/// Objects are whole (`apiVersion`, `kind`, `metadata`, …). Every hook has a default that does nothing.
+/// The kind-specific behaviour, like a REST strategy in kube-apiserver. All hooks are synchronous and pure: they see only the
+/// request and the whole object (`apiVersion`, `kind`, `metadata`, …). Every hook has a default implementation.
 pub trait Strategy: Send + Sync {
-    /// What its row in a table says of an object that is done, for clients that hide such ones.
+    /// Returns the conditions of the object's Table row, such as `Completed`, by which clients can hide finished objects.
     fn row_conditions(&self, _object: &Value) -> Option<Value> {
         None
     }
 
-    /// Drops the fields that the kind does not know, `metadata` aside, and gives their paths. Runs on everything that
-    /// is decoded, before defaults are filled in.
+    /// Prunes unknown fields outside `metadata` and returns their paths. Runs on every decoded object, before defaulting.
     fn prune(&self, _object: &mut Value) -> Vec<String> {
         Vec::new()
     }
 
-    /// Fills in what the client left out. Runs on everything that is decoded, before validation, and after patches.
+    /// Sets default values. Runs on every decoded or patched object, before validation.
     fn default(&self, _object: &mut Value) {}
 
-    /// The same for what comes out of a server-side apply.
+    /// Sets default values on the result of a server-side apply.
     fn default_applied(&self, object: &mut Value) {
         self.default(object);
     }
 
-    /// Sets what only the server may set on creation, and clears what the client may not.
+    /// Prepares a new object: sets the fields that the server owns, and clears those that the client may not set.
     fn prepare_create(&self, _ctx: &RequestContext, _object: &mut Value) -> Result<(), Failure> {
         Ok(())
     }
 
-    /// The same for a write to the main resource of an object that exists. `status` is already put back where the
-    /// kind has a status subresource.
+    /// Prepares an update of the main resource, as `prepare_create` does for a new object. If the kind has a status subresource,
+    /// `status` has already been reset to the stored one.
     fn prepare_update(
         &self,
         _ctx: &RequestContext,
@@ -132,21 +131,20 @@ pub trait Strategy: Send + Sync {
         Ok(())
     }
 
-    /// Completes a status that is written: what a client may leave out and is kept.
+    /// Prepares a status update: carries over the stored fields that a client may omit.
     fn prepare_status(&self, _ctx: &RequestContext, _new: &mut Value, _old: &Value) {}
 
-    /// What is wrong with an object.
+    /// Validates an object and returns its field errors.
     fn validate(&self, _object: &Value) -> Vec<FieldError> {
         Vec::new()
     }
 
-    /// Runs beside `validate` when there is an older state: immutable fields, transitions.
+    /// Validates an update, in addition to `validate`: immutable fields and allowed transitions.
     fn validate_update(&self, _new: &Value, _old: &Value) -> Vec<FieldError> {
         Vec::new()
     }
 
-    /// Finds what is wrong with a whole object, and with its change when there is an older state. `errors`: what was
-    /// found in its metadata.
+    /// Validates a whole object, and the update if `old` is given. On entry, `errors` holds the errors of metadata validation.
     fn check(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
         errors.extend(self.validate(new));
         if let Some(old) = old {
@@ -154,33 +152,33 @@ pub trait Strategy: Send + Sync {
         }
     }
 
-    /// The same for a change that was made through a part, `status` and `scale` among them.
+    /// Validates an update that was made through the named subresource, such as `status` or `scale`.
     fn check_part(&self, _part: &str, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
         self.check(new, Some(old), errors);
     }
 
-    /// What else is wrong with a status that a client reports. The controllers of this process are not held to it: they
-    /// sum up what members say, which may go back when something moves from one to another.
+    /// Runs extra validation on a status that an external client writes. In-process controllers are exempt: they aggregate the
+    /// status of member clusters, which can regress when a workload moves between clusters.
     fn check_reported(&self, _new: &Value, _old: &Value, _errors: &mut Vec<FieldError>) {}
 
-    /// What is unwise about an object, or about its change when there is an older state: texts for Warning headers.
+    /// Returns the texts of Warning headers for an object, or for the update if `old` is given.
     fn warnings(&self, _new: &Value, _old: Option<&Value>) -> Vec<String> {
         Vec::new()
     }
 
-    /// What else is wrong with a body that names another kind than its URL.
+    /// Returns further field errors for a body whose `kind` does not match its URL.
     fn check_mistaken(&self, _object: &Value) -> Vec<FieldError> {
         Vec::new()
     }
 
-    /// A write that changes only what is volatile (a lease's renewal): held in memory, checkpointed coarsely, and no
-    /// new resourceVersion.
+    /// Returns whether an update changes only volatile data, as a Lease renewal does. Such a write is held in memory, is
+    /// checkpointed only occasionally, and gets no new resourceVersion.
     fn is_volatile(&self, _new: &Value, _old: &Value) -> bool {
         false
     }
 
-    /// Whether the change from `old` to `new` counts as a new generation. Default: anything outside `metadata` and
-    /// `status`.
+    /// Returns whether the change from `old` to `new` increments `metadata.generation`. By default, any change outside
+    /// `metadata` and `status` does.
     fn bumps_generation(&self, new: &Value, old: &Value) -> bool {
         fn content(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
             let fields = object.as_object().into_iter().flatten();
@@ -191,176 +189,175 @@ pub trait Strategy: Send + Sync {
         !content(new).eq(content(old))
     }
 
-    /// May this object be deleted at all? (`default` and the `kube-` namespaces may not.)
+    /// Rejects the deletion of a protected object, such as the `default` and `kube-` namespaces.
     fn validate_delete(&self, _ctx: &RequestContext, _object: &Value) -> Result<(), Failure> {
         Ok(())
     }
 
-    /// Whether the mark of a deletion counts as a new generation, where generations are counted.
+    /// Returns whether setting the deletionTimestamp increments `metadata.generation`, for kinds that have one.
     fn deletion_bumps_generation(&self) -> bool {
         true
     }
 
-    /// Whether what is deleted is told to stop before it goes. Nothing runs here: it goes at once, and the answer shows
-    /// that it was told.
+    /// Returns whether the kind uses graceful deletion, as Pods do. Nothing runs on this server, so the object is removed at
+    /// once, but the response shows a deletionTimestamp.
     fn is_stopped_first(&self) -> bool {
         false
     }
 
-    /// What a DELETE does beyond the general rule, e.g. a namespace turns Terminating. Called when the object gets its
-    /// deletionTimestamp.
+    /// Makes kind-specific changes when the object gets its deletionTimestamp. For example, a namespace becomes Terminating.
     fn begin_delete(&self, _object: &mut Value) {}
 
-    /// Fields of the metadata that a write to the status leaves as they are, though it may change the others.
+    /// Returns the metadata fields that a status update cannot change. It may change the others.
     fn kept_by_status(&self) -> &'static [&'static str] {
         &[]
     }
 
-    /// Large fields that a write of the status need not read when it leaves them as they are: no default, rule or
-    /// admission of such a write looks from them at others or from others at them, and none is selectable or converted.
+    /// Returns large fields that a status write need not decode if it leaves them unchanged. No defaulting, validation or
+    /// admission of such a write may relate them to other fields, and they must not be selectable or converted.
     fn independent_fields(&self) -> &'static [evenkeel_shared::json::parse::Path] {
         &[]
     }
 
-    /// Kinds whose dependents stay when a DELETE does not say what becomes of them: the text of the warning that goes
-    /// with it, empty when there is none.
+    /// Returns `Some` if a DELETE without a propagation policy orphans the dependents. The value is the text of the warning for
+    /// the client, or empty for no warning.
     fn orphans_by_default(&self) -> Option<&'static str> {
         None
     }
 
-    /// Whether an object that is being deleted has to stay although it has no finalizers in its metadata (a namespace
-    /// that still has some in its spec).
+    /// Returns whether a terminating object must remain although `metadata.finalizers` is empty, as a namespace does while it
+    /// has `spec.finalizers`.
     fn holds_deletion(&self, _object: &Value) -> bool {
         false
     }
 }
 
-/// A strategy without any hook.
+/// A strategy that overrides no hook.
 pub struct Plain;
 impl Strategy for Plain {}
 
-/// How objects of a kind come to be.
+/// The backend of a kind.
 #[derive(Clone)]
 pub enum Storage {
-    /// In the store, with all verbs.
+    /// Objects are persisted in the store and support all verbs.
     Stored,
-    /// POST only, answered by a review.
+    /// The kind supports only POST, and the response is computed.
     Review(Arc<dyn Review>),
-    /// POST only: it changes other objects.
+    /// The kind supports only POST, which performs an action on other objects.
     Deed(Arc<dyn Deed>),
-    /// Nowhere: made of others when they are read.
+    /// A virtual resource: objects are computed from stored objects on each read.
     Derived(Arc<dyn Derivation>),
 }
 
 impl Storage {
-    /// Whether there is nothing but POST.
+    /// Returns whether the kind supports only POST.
     pub(crate) fn is_asked(&self) -> bool {
         matches!(self, Self::Review(_) | Self::Deed(_))
     }
 }
 
-/// Where a selectable field is found.
+/// The mapping of a field selector's label to a path in the object.
 #[derive(Clone, Copy, Debug)]
 pub struct FieldPlace {
-    /// The selectable field.
+    /// The label that field selectors use.
     pub field: &'static str,
     /// The dotted path in the object.
     pub path: &'static str,
-    /// What it is compared as when it is absent.
+    /// The value that selectors see if the field is absent.
     pub absent: &'static str,
 }
 
-/// How the versions of a kind that is served in several become each other. One version is the one that is stored.
+/// The conversion between one served version of a kind and its storage version.
 pub trait Conversion: Send + Sync {
-    /// `group/version` of what is stored.
+    /// Returns the storage version as `group/version`.
     fn storage_version(&self) -> &str;
 
-    /// Whether stored objects may differ from what this version serves in more than their `apiVersion`.
+    /// Returns whether stored objects may differ from this version in more than their `apiVersion`.
     fn changes_what_is_read(&self) -> bool;
 
-    /// Makes an object of this version what is stored; the caller sets `apiVersion`.
+    /// Converts an object from this version to the storage version. The caller sets `apiVersion`.
     fn store(&self, object: &mut Value);
 
-    /// Makes a stored object, still with the `apiVersion` in which it was written, one of this version.
+    /// Converts a stored object, which still has the `apiVersion` in which it was written, to this version.
     fn read(&self, object: &mut Value);
 
-    /// The merge schema of another version, by its `group/version`.
+    /// Returns the merge schema of another version, given as `group/version`.
     fn merge_schema(&self, api_version: &str) -> Option<TypeRef>;
 }
 
 /// One kind in one version.
 #[derive(Clone)]
 pub struct Kind {
-    /// API group; empty for the core.
+    /// The API group, which is empty for the core group.
     pub group: &'static str,
     /// API version.
     pub version: &'static str,
-    /// The kind, as objects have it.
+    /// The value of the `kind` field of objects.
     pub kind: &'static str,
-    /// As paths have it.
+    /// The resource name in URL paths.
     pub plural: &'static str,
-    /// For people who type one.
+    /// The singular name, for discovery.
     pub singular: &'static str,
-    /// The kind of lists; `None`: its own with `List` behind it.
+    /// The kind of lists. `None` means the kind with the suffix `List`.
     pub list_kind: Option<&'static str>,
-    /// For people who type little.
+    /// The short names, for discovery.
     pub short_names: &'static [&'static str],
-    /// Groups of kinds that people ask for at once: `all`.
+    /// The categories to which the kind belongs, such as `all`.
     pub categories: &'static [&'static str],
     /// Whether objects live in namespaces.
     pub scope: KindScope,
-    /// Which names objects may have.
+    /// The validation rule for object names.
     pub names: NameRule,
-    /// What `kubectl get` prints.
+    /// The columns that `kubectl get` prints.
     pub columns: Vec<Column>,
-    /// Parts with paths of their own.
+    /// The subresources that are served.
     pub subresources: Vec<Subresource>,
     /// Field selectors beyond `metadata.name` and `metadata.namespace`, as dotted paths (`status.phase`).
     pub selectable_fields: &'static [&'static str],
-    /// Those of them that lie elsewhere than their name says, or that are not empty when absent.
+    /// Mappings for the selectable fields whose path differs from their label, or whose value is not empty when absent.
     pub field_places: &'static [FieldPlace],
-    /// What differs beyond data.
+    /// The kind-specific defaulting, validation and other hooks.
     pub strategy: Arc<dyn Strategy>,
-    /// How objects come to be.
+    /// Whether objects are stored or computed.
     pub storage: Storage,
-    /// Kubernetes' own kinds: strategic merge patch is offered, list items carry no kind, and kind and apiVersion may
-    /// be left out of a body. The others behave as custom resources do.
+    /// Whether this is a built-in Kubernetes kind: it supports strategic merge patch, its list items carry no kind, and a
+    /// request body may omit kind and apiVersion. Other kinds behave like custom resources.
     pub builtin: bool,
-    /// `metadata.generation` is kept by the server.
+    /// Whether the server maintains `metadata.generation`.
     pub generation: bool,
-    /// PUT without a resourceVersion overwrites.
+    /// Whether a PUT without a resourceVersion overwrites the object.
     pub unconditional_update: bool,
-    /// An update is checked as a whole once more, and clients see what is wrong with its metadata once more.
+    /// Whether an update validates the metadata one extra time, so that its errors are repeated as in kube-apiserver.
     pub rechecked: bool,
-    /// PUT on a name that is not there creates it.
+    /// Whether a PUT creates an object that does not exist.
     pub create_on_update: bool,
-    /// DELETE answers the object and not a Status.
+    /// Whether DELETE returns the deleted object instead of a Status.
     pub delete_answers_object: bool,
-    /// DELETE on the collection is served. Namespaces do not have it.
+    /// Whether the `deletecollection` verb is served. It is not for namespaces.
     pub delete_collection: bool,
-    /// What server-side apply and strategic merge go by. `None`: all lists are atomic, all maps granular.
+    /// The schema for server-side apply and strategic merge patch. With `None`, all lists are atomic and all maps granular.
     pub schema: Option<TypeRef>,
-    /// Kinds that are served in several versions, or whose schema changed since objects were written.
+    /// The conversion of a kind that is served in several versions, or whose schema changed after objects were written.
     pub conversion: Option<Arc<dyn Conversion>>,
-    /// Group and plural of the kind whose objects these are, in another shape: one thing in two groups.
+    /// The group and plural under which objects are stored, if the kind serves another group's objects in a different shape.
     pub home: Option<(&'static str, &'static str)>,
-    /// What clients are warned of when they use this version.
+    /// The deprecation warning for clients of this version.
     pub deprecation: Option<Arc<str>>,
-    /// It is made by a CustomResourceDefinition, and goes with it.
+    /// Whether a CustomResourceDefinition defines the kind, which is then removed with that CRD.
     pub custom: bool,
-    /// Cancelled when another state of the kind takes its place, or it goes: its watches end then.
+    /// Cancelled when the kind is replaced in the registry or removed from it, which ends its watches.
     pub replaced: Option<CancellationToken>,
-    /// The `openAPIV3Schema` that OpenAPI documents show, as JSON. `None`: that of a built-in kind is among the server's
-    /// definitions; in an object of another kind there may be anything.
+    /// The `openAPIV3Schema` for OpenAPI documents, as JSON. With `None`, a built-in kind uses the server's bundled definitions,
+    /// and any other kind is described as allowing arbitrary content.
     pub openapi: Option<Packed>,
-    /// What its objects hold is shown to nobody who cannot read them: no error has anything of a body or an object.
+    /// Whether objects hold secrets, so that error messages must not quote a request body or an object.
     pub confidential: bool,
-    /// Reads the kind's protobuf message. `None`: JSON and YAML bodies only.
+    /// The decoder of the kind's protobuf message. With `None`, only JSON and YAML bodies are accepted.
     pub protobuf: Option<protobuf::Decoder>,
 }
 
 impl Kind {
-    /// A stored, namespaced kind with nothing special; the fields are public for the rest.
+    /// Returns a stored, namespaced kind with default settings. Set the public fields to customize it.
     pub fn new(
         group: &'static str,
         version: &'static str,
@@ -411,13 +408,13 @@ impl Kind {
         }
     }
 
-    /// What the store calls it.
+    /// Returns the store's resource for this kind.
     pub fn resource(&self) -> Resource {
         let (group, plural) = self.home.unwrap_or((self.group, self.plural));
         Resource::new(group, plural)
     }
 
-    /// `v1`, `apps/v1`.
+    /// Returns the `apiVersion`, such as `v1` or `apps/v1`.
     pub fn api_version(&self) -> String {
         if self.group.is_empty() {
             self.version.into()
@@ -426,7 +423,7 @@ impl Kind {
         }
     }
 
-    /// The kind of its lists.
+    /// Returns the kind of lists of this kind.
     pub fn list_kind(&self) -> Cow<'static, str> {
         match self.list_kind {
             Some(kind) => kind.into(),
@@ -434,14 +431,14 @@ impl Kind {
         }
     }
 
-    /// A subresource by its name.
+    /// Looks up a subresource by name.
     pub fn subresource(&self, name: &str) -> Option<&Subresource> {
         self.subresources
             .iter()
             .find(|subresource| subresource.name == name)
     }
 
-    /// Where a selectable field is found: by default where its name says, and empty when absent.
+    /// Returns the mapping of a selectable field. By default, the label is the path, and an absent value is empty.
     pub fn field_place(&self, field: &'static str) -> FieldPlace {
         let place = self.field_places.iter().find(|place| place.field == field);
         place.copied().unwrap_or(FieldPlace {
@@ -451,18 +448,18 @@ impl Kind {
         })
     }
 
-    /// The merge schema; untyped when the kind has none.
+    /// Returns the merge schema, or an untyped one if the kind has none.
     pub fn merge_schema(&self) -> TypeRef {
         self.schema.clone().unwrap_or_else(TypeRef::untyped)
     }
 
-    /// The message of a kind whose objects are typed ones.
+    /// Returns the protobuf message that describes the fields of a built-in kind.
     pub(crate) fn native(&self) -> Option<crate::messages::MessageId> {
         let decoder = self.protobuf.filter(|_| self.builtin);
         decoder.and_then(protobuf::Decoder::message)
     }
 
-    /// Whether the status is a part of its own.
+    /// Returns whether the kind has a status subresource.
     pub fn has_status(&self) -> bool {
         self.subresources
             .iter()

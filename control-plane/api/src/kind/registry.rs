@@ -1,4 +1,4 @@
-//! All kinds, as they come and go.
+//! The registry of served kinds.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -7,16 +7,16 @@ use tokio::sync::watch;
 
 use super::Kind;
 
-/// The kinds that a server serves. Kinds may come and go while it runs.
+/// The kinds that a server serves. Kinds can be added and removed while it runs.
 #[derive(Default)]
 pub struct Registry {
     table: watch::Sender<Arc<Table>>,
 }
 
-/// One state of the registry.
+/// An immutable snapshot of the registry.
 #[derive(Default)]
 pub struct Table {
-    /// In the order of registration.
+    /// All kinds, in the order of registration.
     pub kinds: Vec<Arc<Kind>>,
     by_path: HashMap<(String, String, String), Arc<Kind>>,
 }
@@ -33,20 +33,20 @@ impl Table {
         Self { kinds, by_path }
     }
 
-    /// By group, version and plural: what a URL names.
+    /// Looks up a kind by group, version and plural, as a URL names it.
     pub fn find(&self, group: &str, version: &str, plural: &str) -> Option<&Arc<Kind>> {
         self.by_path
             .get(&(group.to_owned(), version.to_owned(), plural.to_owned()))
     }
 
-    /// By group and kind, in the first registered version: what a reference names.
+    /// Looks up a kind by group and kind, as an owner reference names it. Returns the first registered version.
     pub fn find_kind(&self, group: &str, kind: &str) -> Option<&Arc<Kind>> {
         self.kinds
             .iter()
             .find(|candidate| candidate.group == group && candidate.kind == kind)
     }
 
-    /// By the store's name for it.
+    /// Looks up a kind by its store resource.
     pub fn find_resource(&self, resource: &Resource) -> Option<&Arc<Kind>> {
         self.kinds
             .iter()
@@ -55,14 +55,14 @@ impl Table {
 }
 
 impl Registry {
-    /// A registry of these kinds.
+    /// Creates a registry of the given kinds.
     pub fn new(kinds: impl IntoIterator<Item = Kind>) -> Self {
         let registry = Self::default();
         registry.register(kinds);
         registry
     }
 
-    /// Adds kinds; one of the same group, version and plural is replaced.
+    /// Adds kinds, replacing any with the same group, version and plural.
     pub fn register(&self, kinds: impl IntoIterator<Item = Kind>) {
         self.table.send_modify(|table| {
             let mut all = table.kinds.clone();
@@ -79,7 +79,7 @@ impl Registry {
         });
     }
 
-    /// Puts these kinds in the place of the custom kinds of a resource, in one step. Kinds that are not custom stay.
+    /// Atomically replaces the CRD-defined kinds of a resource with `kinds`. Other kinds are not affected.
     pub fn replace_custom(&self, resource: &Resource, kinds: impl IntoIterator<Item = Kind>) {
         let of_resource = |kind: &Kind| {
             kind.custom && kind.group == resource.group() && kind.plural == resource.plural()
@@ -94,12 +94,12 @@ impl Registry {
         });
     }
 
-    /// The kinds as they are now.
+    /// Returns the current snapshot.
     pub fn table(&self) -> Arc<Table> {
         Arc::clone(&self.table.borrow())
     }
 
-    /// The kinds as they are now, and each time that they change.
+    /// Returns a receiver of the current snapshot and of every later one.
     pub fn changes(&self) -> watch::Receiver<Arc<Table>> {
         self.table.subscribe()
     }

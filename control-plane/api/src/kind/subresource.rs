@@ -1,4 +1,4 @@
-//! Parts of objects with paths of their own.
+//! Subresources, such as `status`, `scale` and `pods/log`.
 
 use std::sync::Arc;
 
@@ -7,51 +7,51 @@ use serde_json::Value;
 use super::{Kind, RequestContext};
 use crate::status::Failure;
 
-/// A part of an object with a path, and rights, of its own.
+/// A subresource, which has its own path and its own RBAC permissions.
 #[derive(Clone)]
 pub struct Subresource {
-    /// As the path has it: `status`.
+    /// The path segment, such as `status`.
     pub name: &'static str,
-    /// What it does.
+    /// The subresource's behaviour.
     pub kind: SubresourceKind,
 }
 
-/// What a subresource does.
+/// The behaviour of a subresource.
 #[derive(Clone)]
 pub enum SubresourceKind {
-    /// `/status`: writes take `status` alone, writes to the main resource leave it.
+    /// `/status`: a write changes only `status`, and a write to the main resource leaves `status` unchanged.
     Status,
     /// `/scale` in `autoscaling/v1` shape.
     Scale {
-        /// Where the wanted replicas are, as a JSON pointer.
+        /// The JSON pointer to the desired replicas.
         spec_replicas: &'static str,
-        /// Where the counted replicas are, as a JSON pointer.
+        /// The JSON pointer to the observed replicas.
         status_replicas: &'static str,
-        /// Where the selector is, as a JSON pointer.
+        /// The JSON pointer to the label selector.
         label_selector: Option<&'static str>,
     },
-    /// GET reads the object, writes go through this function: (request body, stored object) -> object to store.
+    /// A custom subresource. GET returns the object. A write calls this function: (request body, stored object) -> new object.
     Part(fn(&RequestContext, &Value, &Value) -> Result<Value, Failure>),
-    /// The same for PUT alone: there is nothing to read or to patch.
+    /// Like `Part`, but supports only PUT.
     PutPart(fn(&RequestContext, &Value, &Value) -> Result<Value, Failure>),
-    /// What only the machine could answer that runs the object (`pods/log`). None is known here.
+    /// A subresource that only a kubelet could serve, such as `pods/log`. This server has no kubelet to connect to.
     Elsewhere(&'static Elsewhere),
-    /// POST answers something computed (`serviceaccounts/token`), or does something (`pods/eviction`): what a kind of
-    /// reviews or deeds does.
+    /// A POST-only subresource that computes a response (`serviceaccounts/token`) or performs an action (`pods/eviction`),
+    /// through the handler of the given kind.
     Action(Arc<Kind>),
 }
 
-/// The value of a query parameter by its name.
+/// A function that looks up a query parameter by name.
 pub type Parameters<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// A part of an object that is answered where the object runs.
+/// A subresource that kube-apiserver would proxy to the node that runs the object.
 pub struct Elsewhere {
     /// The kind of its options: `PodExecOptions`.
     pub options: &'static str,
-    /// What may be asked, in RBAC's words.
+    /// The supported RBAC verbs.
     pub verbs: &'static [&'static str],
-    /// What is wrong with the options, whether or not there is such an object: (its name, the options).
+    /// Validates the options before the object is looked up. The arguments are the object's name and the options.
     pub check: fn(&str, Parameters<'_>) -> Result<(), Failure>,
-    /// What keeps the object from answering: (the object, the options). Nothing when the answer is an empty one.
+    /// Returns the error that explains why the request cannot be served for this object. `Ok` gives an empty response.
     pub refuse: fn(&Value, Parameters<'_>) -> Result<(), Failure>,
 }

@@ -1,4 +1,4 @@
-//! Objects that are made of stored ones whenever somebody looks, and kept nowhere.
+//! Virtual resources, whose objects are computed from stored objects on each read and are never stored.
 
 use std::{
     collections::HashMap,
@@ -10,39 +10,39 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::broadcast;
 
-/// Makes the objects of a kind out of stored ones. What is made of an object stands in its namespace, and goes when it goes. It
-/// can be read and watched, and written by nobody.
+/// Computes the objects of a virtual resource from stored source objects. A virtual object is in the namespace of its source,
+/// and disappears with it. Clients can read and watch it, but cannot write it.
 pub trait Derivation: Send + Sync {
-    /// What they are made of: objects of the same scope.
+    /// Returns the resource of the source objects, which must have the same scope.
     fn source(&self) -> Resource;
 
-    /// The name of the object of which one of this name is made.
+    /// Returns the name of the source of the virtual object called `name`.
     fn source_name<'n>(&self, name: &'n str) -> &'n str {
         name
     }
 
-    /// What is made of a stored object, or of the last state of one that is gone: whole objects, each with a name from which
-    /// [`source_name`](Self::source_name) leads back. Namespace and revision are filled in.
+    /// Computes the virtual objects of a source, or of the last state of a deleted source. Each is a whole object whose name
+    /// [`source_name`](Self::source_name) maps back to the source. The server sets the namespace and resourceVersion.
     fn derive(&self, source: &Object) -> Vec<Value>;
 
-    /// Whether they can be watched.
+    /// Returns whether the resource supports the `watch` verb.
     fn is_watched(&self) -> bool {
         true
     }
 
-    /// What beside their source has a say in them; `None`: nothing.
+    /// Returns the change tracker for inputs other than the source, or `None` if objects depend only on their source.
     fn surroundings(&self) -> Option<&Surroundings> {
         None
     }
 }
 
-/// Changes that watchers may be behind with before they look at everything again.
+/// The number of notifications by which a watcher may lag before it has to recompute all objects.
 const BEHIND: usize = 1024;
-/// Objects of which it is remembered since when they are as they are. Beyond, all are told once more.
+/// The most objects whose revision is tracked. At this limit the map is cleared, and all objects get a new revision.
 const REMEMBERED: usize = 100_000;
 
-/// Tells watchers of derived objects that something else than the source may have changed them; and remembers since when they
-/// are as they are, which no revision of a source says.
+/// Notifies the watchers of a virtual resource that an input other than the source has changed. It also tracks the revision at
+/// which each virtual object last changed, because the source's revision does not reflect such changes.
 pub struct Surroundings {
     ring: broadcast::Sender<Option<Key>>,
     since: Mutex<HashMap<Key, (u64, Revision)>>,
@@ -58,28 +58,28 @@ impl Default for Surroundings {
 }
 
 impl Surroundings {
-    /// Whether anybody has to know of changes.
+    /// Returns whether any watch is subscribed to changes.
     pub fn is_watched(&self) -> bool {
         self.ring.receiver_count() > 0
     }
 
-    /// What is made of this source may have changed.
+    /// Notifies watchers that the objects computed from `source` may have changed.
     pub fn changed(&self, source: Key) {
-        // Without watchers nobody has to know.
+        // Sending fails only if there are no watchers.
         let _ = self.ring.send(Some(source));
     }
 
-    /// What is made of any source may have changed.
+    /// Notifies watchers that any object may have changed.
     pub fn all_changed(&self) {
         let _ = self.ring.send(None);
     }
 
-    /// The sources of what may have changed; `None`: any.
+    /// Subscribes to the keys of sources whose objects may have changed. `None` means all sources.
     pub(crate) fn subscribe(&self) -> broadcast::Receiver<Option<Key>> {
         self.ring.subscribe()
     }
 
-    /// The revision at which an object became what it is, as far as anybody looked; `now` for one that is new.
+    /// Returns the revision at which the object was first observed with this content, or `now` if the content is new.
     pub(crate) fn since(&self, key: &Key, json: &[u8], now: Revision) -> Revision {
         let mut hasher = DefaultHasher::new();
         json.hash(&mut hasher);

@@ -1,13 +1,13 @@
 //! Garbage collection by owner references.
 //!
 //! 1. An object all of whose owners are gone is deleted.
-//! 2. An object that still has an owner loses its references to those that are gone.
-//! 3. An owner that is deleted in the foreground waits until the dependents that block it are gone; they are deleted.
-//! 4. A deletion in the foreground that comes round a circle of owners ends: the last of them stops to block. A circle
-//!    all of which was deleted in the foreground by others waits until somebody breaks it, as in Kubernetes.
-//! 5. The dependents of an owner that is deleted as an orphan lose their reference to it, and stay.
+//! 2. An object that still has an owner loses its references to the owners that are gone.
+//! 3. Foreground deletion of an owner deletes its dependents, and the owner waits until the blocking ones are gone.
+//! 4. Foreground deletion that runs round an ownership cycle terminates: the last object clears `blockOwnerDeletion`. If
+//!    clients deleted every object of the cycle in the foreground, it remains until a user breaks it, as in Kubernetes.
+//! 5. Orphan deletion of an owner removes the references to it from its dependents, which remain.
 //!
-//! Owners are looked up in the store when it matters; only dependents are kept in mind.
+//! Only dependents are indexed. Owners are read from the store on demand.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -87,7 +87,7 @@ impl Collector {
         }
     }
 
-    /// Brings the graph up to what reads of the store show now.
+    /// Applies to the graph every change that is already visible to reads of the store.
     async fn catch_up(&self) {
         self.graph.lock().fetch_backlog(self.client.server());
         while self.graph.lock().apply_next() {
@@ -116,7 +116,7 @@ impl Collector {
         self.owned(&table, &kind, key, &value).await
     }
 
-    /// An object that is being deleted, and may wait for its dependents.
+    /// Handles the `orphan` and `foregroundDeletion` finalizers of a terminating object.
     async fn ending(&self, key: &Key, value: &Value) -> Result<(), Failure> {
         let finalizers = meta::finalizers(value);
         let uid = meta::uid(value);
@@ -140,7 +140,7 @@ impl Collector {
                     blocked = true;
                     graph.wait_for(&dependent, key);
                 }
-                // One that is being deleted needs nothing more, and in a circle it would lead back here without end.
+                // A terminating dependent needs no reconcile, and in a cycle it would enqueue this owner forever.
                 if !write::is_terminating(&object) {
                     graph.queue.add(dependent);
                 }
@@ -152,7 +152,7 @@ impl Collector {
         Ok(())
     }
 
-    /// An object that is owned: see whether its owners still are there.
+    /// Checks the owners of an object. Deletes it if none remains, and otherwise removes its dangling references.
     async fn owned(
         &self,
         table: &Table,
@@ -183,7 +183,7 @@ impl Collector {
                 release(&self.client, key, &gone).await
             };
         }
-        // Its own dependents matter only to an owner that waits.
+        // The object's own dependents matter only if an owner is in foreground deletion.
         let dependents = if waiting.is_empty() {
             Vec::new()
         } else {
@@ -200,7 +200,7 @@ impl Collector {
         };
         let own = meta::finalizers(value);
         let keeps = own.contains(&ORPHAN) || own.contains(&FOREGROUND);
-        // As it was judged; that it stopped to block makes no difference.
+        // Delete only the version that was evaluated, unless clearing `blockOwnerDeletion` above has changed the version.
         let version = meta::resource_version(value).to_owned();
         let preconditions = Preconditions {
             uid: Some(meta::uid(value).to_owned()),
@@ -217,7 +217,7 @@ impl Collector {
             .await
     }
 
-    /// Whether an object is being deleted in the foreground.
+    /// Returns whether the object with this key is in foreground deletion.
     fn waits(&self, key: &Key) -> bool {
         let object = self.client.server().store().get(key);
         object.is_some_and(|object| {
@@ -226,7 +226,7 @@ impl Collector {
         })
     }
 
-    /// `read`: the owners that were read for this dependent, since any number of its references may name one.
+    /// Classifies one owner reference. `cache` holds the owners already decoded, since many references may name the same one.
     fn state_of(
         &self,
         table: &Table,
@@ -257,7 +257,7 @@ impl Collector {
     }
 }
 
-/// What matters of the object that has an owner's name.
+/// The relevant state of the object that an owner reference names.
 struct Found {
     uid: String,
     in_foreground: bool,
@@ -274,7 +274,7 @@ fn blocks(dependent: &Object, owner: &str) -> bool {
         .any(|reference| reference["uid"] == owner && reference["blockOwnerDeletion"] == true)
 }
 
-/// Takes references to owners out of an object.
+/// Removes the references to the given owner UIDs from an object.
 async fn release(client: &Client, key: &Key, owners: &[&str]) -> Result<(), Failure> {
     let owners = owners.iter().copied().collect::<HashSet<_>>();
     edit(client, key, |object| {
@@ -288,7 +288,7 @@ async fn release(client: &Client, key: &Key, owners: &[&str]) -> Result<(), Fail
     .await
 }
 
-/// Lets no owner wait for an object any more.
+/// Clears `blockOwnerDeletion` on all owner references of an object.
 async fn unblock(client: &Client, key: &Key, uid: &str) -> Result<(), Failure> {
     edit(client, key, |object| {
         if meta::uid(object) != uid {
@@ -357,14 +357,14 @@ async fn edit(
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Owner {
     Solid,
-    /// It waits, in the foreground, for this very dependent.
+    /// The owner is in foreground deletion, and this dependent blocks it.
     Waiting,
     Gone,
-    /// Of a kind that is not served: nothing can be said of it.
+    /// The owner's kind is not served, so its existence cannot be checked.
     Unknown,
 }
 
-/// Where an owner is. An owner in a namespace is in that of its dependent.
+/// Returns the kind and key of an owner. A namespaced owner is in the namespace of its dependent.
 fn owner_key(table: &Table, dependent: &Key, reference: &Value) -> Option<(Arc<Kind>, Key)> {
     let text = |field: &str| reference[field].as_str().unwrap_or_default();
     let group = text("apiVersion")

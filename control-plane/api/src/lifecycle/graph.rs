@@ -14,7 +14,7 @@ use crate::{kind::Storage, object::meta, server::Server};
 
 #[derive(Default)]
 pub(super) struct Graph {
-    /// The objects that a change concerns.
+    /// The objects that the garbage collector has to reconcile.
     pub queue: WorkQueue<Key>,
     watched: HashSet<Resource>,
     informers: SelectAll<Informer>,
@@ -50,8 +50,8 @@ impl Graph {
         Poll::Ready(())
     }
 
-    /// Takes every change that a read of the store shows now. Each informer is asked, since a change can be read before its
-    /// watcher is woken.
+    /// Moves into the backlog every change that is visible to reads of the store. Polls each informer directly, because a change
+    /// becomes readable before its watcher is woken.
     pub fn fetch_backlog(&mut self, server: &Server) {
         self.watch_new_kinds(server);
         for informer in &mut self.informers {

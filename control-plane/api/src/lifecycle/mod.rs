@@ -1,7 +1,7 @@
-//! The controllers that every API server needs, whatever its kinds: namespaces that are deleted lose their content
-//! first, and objects whose owners are gone follow them.
+//! The controllers that every API server needs: the namespace controller, which empties terminating namespaces, and the garbage
+//! collector, which deletes objects whose owners are gone.
 //!
-//! Whoever assembles a server runs them, in one process of those that share a store.
+//! The program that embeds the server must run them, in only one of the replicas that share a store.
 //!
 //! - [`graph`]: the dependents of each owner, over all kinds
 //! - [`gc`]: garbage collection by owner references
@@ -22,10 +22,10 @@ use crate::{
     server::Server,
 };
 
-/// Who owns the fields that these controllers write: the name that tools know for it.
+/// The field manager of these controllers' writes. Tools know it by this name from Kubernetes.
 const MANAGER: &str = "kube-controller-manager";
 
-/// Runs the controllers until `shutdown`. `leader`: of the process that acts for all that share the store.
+/// Runs the controllers until `shutdown`. If `leader` is given, their writes succeed only during that leadership term.
 pub async fn run(server: Arc<Server>, leader: Option<Fence>, shutdown: CancellationToken) {
     let client = |name: &str| {
         let user = UserInfo {

@@ -1,4 +1,4 @@
-//! Namespace termination: a namespace that is deleted loses its content, and then goes itself.
+//! The namespace controller: deletes the content of a terminating namespace, and then finalizes the namespace.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,7 +25,7 @@ use crate::{
     status::Failure,
 };
 
-/// The finalizer of a namespace's spec that this controller takes away when nothing is left in it.
+/// The entry of `spec.finalizers` that this controller removes when the namespace is empty.
 const FINALIZER: &str = "kubernetes";
 
 /// How often a namespace is checked while its content waits for finalizers.
@@ -72,18 +72,18 @@ impl Controller for Terminator {
     }
 }
 
-/// What is left in a namespace.
+/// The content that remains in a terminating namespace.
 #[derive(Default)]
 struct Remains {
-    /// Objects by `plural.group`.
+    /// Object counts by `plural.group`.
     objects: BTreeMap<String, usize>,
-    /// Objects by the finalizer that holds them.
+    /// Object counts by finalizer.
     finalizers: BTreeMap<String, usize>,
-    /// Why objects could not be deleted, in words.
+    /// The error messages of failed deletions.
     failures: BTreeSet<String>,
 }
 
-/// A namespace that is being deleted. At any time somebody may finalize it and make another one of its name.
+/// A terminating namespace, identified by UID: at any time a client may finalize it and create another with the same name.
 struct Ending<'a> {
     kind: &'a Arc<Kind>,
     name: &'a str,
@@ -91,7 +91,7 @@ struct Ending<'a> {
 }
 
 impl Ending<'_> {
-    /// Fails with code 404 unless that is this very namespace, being deleted.
+    /// Fails with code 404 unless `namespace` has the same UID and is terminating.
     fn confirm(&self, namespace: &Value) -> Result<(), Failure> {
         if meta::uid(namespace) == self.uid && meta::is_terminating(namespace) {
             return Ok(());
@@ -104,14 +104,14 @@ impl Ending<'_> {
     }
 }
 
-/// The namespace that has a name now; null when there is none.
+/// Returns the stored namespace with this name, or null if there is none.
 fn stored(client: &Client, kind: &Kind, name: &str) -> Value {
     let key = Key::new(kind.resource(), None, name);
     let object = client.server().store().get(&key);
     object.map_or(Value::Null, |object| encode::decode(&object, kind))
 }
 
-/// One step of a namespace's end; whether it is done.
+/// Deletes the namespace's content, and finalizes the namespace if it is then empty. Returns whether it was finalized.
 async fn terminate(client: &Client, kind: &Arc<Kind>, name: &str) -> Result<bool, Failure> {
     let uid = meta::uid(&stored(client, kind, name)).to_owned();
     let ending = Ending { kind, name, uid };
@@ -152,7 +152,7 @@ fn without_finalizer(namespace: &Value) -> Value {
     namespace
 }
 
-/// Deletes what is in a namespace, and counts what stays all the same.
+/// Deletes all objects in a namespace, and counts those that remain.
 async fn empty(client: &Client, ending: &Ending<'_>) -> Result<Remains, Failure> {
     let mut remains = Remains::default();
     let table = client.server().registry().table();
@@ -169,13 +169,13 @@ async fn empty(client: &Client, ending: &Ending<'_>) -> Result<Remains, Failure>
         seen.push(resource);
         let objects = client.server().store().list_and_watch(&scope).0.objects;
         if !objects.is_empty() {
-            // After the listing, so that nothing in it can belong to a namesake.
+            // Checked after the list, so that no listed object can belong to a recreated namespace.
             ending.confirm(&stored(client, ending.kind, ending.name))?;
         }
         for object in objects {
             if !write::is_terminating(&object) {
                 match client.delete_listed(kind, &object).await {
-                    // The others go all the same.
+                    // One failure does not stop the deletion of the other objects.
                     Err(failure) if failure.code != StatusCode::NOT_FOUND => {
                         remains.failures.insert(failure.message);
                     }
@@ -198,7 +198,7 @@ async fn empty(client: &Client, ending: &Ending<'_>) -> Result<Remains, Failure>
     Ok(remains)
 }
 
-/// Says in the namespace's status what is left. The conditions are those of the reference server's controller.
+/// Reports the remaining content in the namespace's status, with the same conditions as kube-controller-manager.
 async fn report(client: &Client, ending: &Ending<'_>, remains: &Remains) -> Result<(), Failure> {
     let objects = remains
         .objects
@@ -295,7 +295,7 @@ async fn report(client: &Client, ending: &Ending<'_>, remains: &Remains) -> Resu
     Ok(())
 }
 
-/// A condition, with the time of the last change of its status.
+/// Builds a condition, keeping the existing `lastTransitionTime` if the status is unchanged.
 fn condition(
     namespace: &Value,
     type_: &str,

@@ -1,4 +1,4 @@
-//! Lists of whole objects: the stored bytes, copied and not encoded again.
+//! Streams lists of whole objects by copying their stored JSON, without encoding it again.
 
 use std::sync::Arc;
 
@@ -7,14 +7,14 @@ use evenkeel_store::Object;
 
 use crate::{PIECE, kind::Kind, object::encode, render::response::Page};
 
-/// The bytes of a list, in pieces that are made when they are asked for: a list that a slow client reads holds
-/// references to the objects, not a copy of them all.
+/// A list response whose chunks are produced on demand, so that the response to a slow client holds references to the objects
+/// instead of a copy of all of them.
 pub(crate) struct ListBytes {
     head: Option<Bytes>,
     tail: Option<Bytes>,
     objects: std::vec::IntoIter<Arc<Object>>,
     first: bool,
-    /// `Some`: items of a custom kind, which carry version and kind, in this version. Items of a built-in kind do not.
+    /// The JSON prefix with `apiVersion` and `kind` for the items of a custom kind. Items of a built-in kind have neither field.
     item_head: Option<String>,
     length: u64,
 }
@@ -60,12 +60,12 @@ impl ListBytes {
         }
     }
 
-    /// How many bytes are left.
+    /// Returns the number of bytes that remain.
     pub fn remaining(&self) -> u64 {
         self.length
     }
 
-    /// The next piece.
+    /// Returns the next chunk, or `None` at the end.
     pub fn next_chunk(&mut self) -> Option<Bytes> {
         let room = usize::try_from(self.length).map_or(PIECE, |length| length.min(PIECE));
         let mut chunk = BytesMut::with_capacity(room);
@@ -92,7 +92,7 @@ impl ListBytes {
         (!chunk.is_empty()).then(|| chunk.freeze())
     }
 
-    /// All that is left, at once.
+    /// Returns all remaining bytes in one buffer.
     pub fn concat(mut self) -> Vec<u8> {
         let mut all = Vec::new();
         while let Some(chunk) = self.next_chunk() {

@@ -1,9 +1,9 @@
-//! How answers look: whole objects, tables, metadata alone, lists of each.
+//! Encodes responses: objects and lists, in full, as a Table, or as PartialObjectMetadata.
 //!
-//! - [`list`]: lists, which copy the stored bytes
-//! - [`evenkeel_shared::json::path`]: the paths of columns
-//! - [`partial`]: metadata alone
-//! - [`table`]: rows and columns
+//! - `list`: lists, which copy the stored bytes
+//! - `partial`: PartialObjectMetadata
+//! - `response`: the results of verbs, before they are encoded
+//! - [`table`]: the Table format
 
 pub(crate) mod list;
 pub(crate) mod partial;
@@ -21,13 +21,13 @@ use crate::{
     status::Failure,
 };
 
-/// An encoded answer.
+/// An encoded response body.
 pub(crate) enum Rendered {
     Whole(Bytes),
     List(list::ListBytes),
 }
 
-/// How the client wants to see things.
+/// The output format that the client requested.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct View {
     pub accept: Accept,
@@ -35,7 +35,7 @@ pub(crate) struct View {
     pub include: table::Include,
 }
 
-/// Encodes an answer about one object.
+/// Encodes a response that holds one object.
 pub(crate) fn answer(
     answer: &Answer,
     kind: &Kind,
@@ -51,7 +51,7 @@ pub(crate) fn answer(
         (Shape::Partial(version), Shown::Stored(object)) => {
             value(&partial::stored(object, version), view)
         }
-        // A Status, and what a review answers, has no other shape.
+        // A Status or a review result has no other representation.
         (Shape::Partial(version), Shown::Value(shown)) if is_of(shown, kind) => {
             value(&partial::value(shown, version), view)
         }
@@ -75,7 +75,7 @@ pub(crate) fn value(value: &Value, view: View) -> Result<Rendered, Failure> {
     encoded(value, view.accept.encoding, view.pretty).map(Rendered::Whole)
 }
 
-/// The text of a value.
+/// Serializes a value as JSON or YAML.
 pub(crate) fn encoded(value: &Value, encoding: Encoding, pretty: bool) -> Result<Bytes, Failure> {
     let text = match encoding {
         Encoding::Json if pretty => serde_json::to_vec_pretty(value).map(|mut text| {
@@ -115,7 +115,7 @@ pub(crate) fn page(
     }
 }
 
-/// `metadata` of a list: `continue` is there only while there is more.
+/// Returns the `metadata` of a list. `continue` is set only if more pages follow.
 pub(crate) fn list_metadata(page: &Page) -> Value {
     let mut metadata = serde_json::json!({"resourceVersion": page.revision.to_string()});
     if !page.continue_.is_empty() {

@@ -1,11 +1,11 @@
-//! Metadata alone.
+//! PartialObjectMetadata responses.
 
 use evenkeel_store::Object;
 use serde_json::{Value, json};
 
 use crate::render::response::Page;
 
-/// Of a stored object.
+/// Returns the PartialObjectMetadata of a stored object.
 pub(crate) fn stored(object: &Object, version: &str) -> Value {
     #[derive(serde::Deserialize)]
     struct Seen {
@@ -17,7 +17,7 @@ pub(crate) fn stored(object: &Object, version: &str) -> Value {
     with(&metadata, version)
 }
 
-/// Of a value.
+/// Returns the PartialObjectMetadata of a decoded object.
 pub(crate) fn value(object: &Value, version: &str) -> Value {
     with(object.get("metadata").unwrap_or(&json!({})), version)
 }
@@ -30,7 +30,7 @@ pub(crate) fn with(metadata: &Value, version: &str) -> Value {
     })
 }
 
-/// Of a list. An empty one has `null` for items, as on the reference server.
+/// Returns the PartialObjectMetadataList of a page. An empty list has `"items": null`, as in kube-apiserver.
 pub(crate) fn list(page: &Page, version: &str) -> Value {
     let items = page
         .objects

@@ -8,16 +8,16 @@ use serde_json::Value;
 
 use crate::kind::Kind;
 
-/// The object in an answer.
+/// The object in a response.
 #[derive(Clone, Debug)]
 pub(crate) enum Shown {
-    /// As it is in the store: its bytes are the answer.
+    /// A stored object, whose bytes can be sent without encoding.
     Stored(Arc<Object>),
-    /// What would be, or was.
+    /// A value that is not in the store, such as a dry-run result, a deleted object or a Status.
     Value(Value),
 }
 
-/// The answer to a request about one object.
+/// The response to a request for one object.
 #[derive(Clone, Debug)]
 pub(crate) struct Answer {
     pub code: StatusCode,
@@ -43,7 +43,7 @@ impl Answer {
         }
     }
 
-    /// The object as a value, in the version of `kind`.
+    /// Returns the object as a value, in the version of `kind`.
     pub fn into_value(self, kind: &Kind) -> Value {
         match self.shown {
             Shown::Stored(object) => crate::object::encode::decode(&object, kind),
@@ -58,6 +58,6 @@ pub(crate) struct Page {
     pub revision: Revision,
     /// Empty on the last page.
     pub continue_: String,
-    /// Known only without selectors, and only when there is more.
+    /// The `remainingItemCount`. It is set only if the list has no selectors and more pages follow.
     pub remaining: Option<usize>,
 }

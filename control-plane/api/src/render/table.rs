@@ -1,4 +1,4 @@
-//! Rows and columns, as `kubectl get` prints them.
+//! The Table format, which `kubectl get` prints.
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -12,7 +12,7 @@ use crate::{
 
 const NAME: &str = "Name must be unique within a namespace. Is required when creating resources, although some resources may allow a client to request the generation of an appropriate name automatically. Name is primarily intended for creation idempotence and configuration definition. Cannot be updated. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names#names";
 
-/// What a row carries of its object: `includeObject`.
+/// The `includeObject` parameter: how much of its object a row carries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Include {
     None,
@@ -22,7 +22,7 @@ pub(crate) enum Include {
 }
 
 impl Include {
-    /// Reads the parameter `includeObject`; `None`: it is none of the known values.
+    /// Parses the `includeObject` parameter. Returns `None` for an unknown value.
     pub fn parse(text: &str) -> Option<Self> {
         match text {
             "None" => Some(Self::None),
@@ -33,12 +33,12 @@ impl Include {
     }
 }
 
-/// Whether the kind says itself where its name goes.
+/// Returns whether the kind lists the Name column itself.
 fn places_name(kind: &Kind) -> bool {
     !kind.custom && kind.columns.iter().any(|column| column.name == "Name")
 }
 
-/// The definitions of the columns; the name is the first, unless the kind puts it elsewhere.
+/// Returns the column definitions. Name comes first, unless the kind lists it elsewhere.
 pub(crate) fn columns(kind: &Kind) -> Value {
     let definition = |name: &str, type_: &str, format: &str, description: &str, priority| {
         json!({
@@ -65,7 +65,7 @@ pub(crate) fn columns(kind: &Kind) -> Value {
     columns.into()
 }
 
-/// One row.
+/// Returns the row of one object.
 pub(crate) fn row(
     object: &Value,
     kind: &Kind,
@@ -120,7 +120,7 @@ fn cell(object: &Value, column: &Column, builtin: bool, now: Timestamp) -> Value
         ("integer", Value::Number(number)) => match number.as_f64() {
             #[expect(
                 clippy::cast_possible_truncation,
-                reason = "a cell that shows whole numbers cuts off the rest, as the reference server does"
+                reason = "an integer column truncates fractions, as in kube-apiserver"
             )]
             Some(float) if number.is_f64() => (float as i64).into(),
             _ => value.clone(),
@@ -130,7 +130,7 @@ fn cell(object: &Value, column: &Column, builtin: bool, now: Timestamp) -> Value
     }
 }
 
-/// How long ago something was, in at most two units: `3s`, `2m5s`, `7d3h`.
+/// Formats the time from `since` to `now` in at most two units: `3s`, `2m5s`, `7d3h`.
 pub fn age(since: Timestamp, now: Timestamp) -> String {
     let seconds = now.as_second() - since.as_second();
     let (minutes, hours) = (seconds / 60, seconds / 3600);
@@ -167,7 +167,7 @@ fn table(version: &str, metadata: &Value, columns: &Value, rows: &[Value]) -> Va
     })
 }
 
-/// The table of one object. `columns`: told in the first event of a watch only.
+/// Returns the Table of a watch event. `with_columns` is set only for the first event of a watch.
 pub(crate) fn event(
     object: &Value,
     kind: &Kind,
@@ -190,7 +190,7 @@ pub(crate) fn event(
     )
 }
 
-/// The table of one object.
+/// Returns the Table of one object.
 pub(crate) fn one(
     object: &Value,
     kind: &Kind,
@@ -201,13 +201,12 @@ pub(crate) fn one(
     event(object, kind, version, include, true, now)
 }
 
-/// Whether a built-in kind has no columns of its own. The reference server's default table has no list of rows when it
-/// is empty.
+/// Returns whether a built-in kind uses kube-apiserver's default table, which has `"rows": null` when it is empty.
 fn has_default_columns(kind: &Kind) -> bool {
     kind.builtin && matches!(kind.columns.as_slice(), [only] if only.name == "Created At")
 }
 
-/// The table of a list.
+/// Returns the Table of a list.
 pub(crate) fn list(
     page: &Page,
     kind: &Kind,

@@ -1,11 +1,11 @@
-//! In which form the answer goes out.
+//! Content negotiation: parses the Accept header.
 
 use http::StatusCode;
 use serde_json::json;
 
 use crate::status::Failure;
 
-/// The text form of an answer.
+/// The serialization format of a response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Encoding {
     /// `application/json`
@@ -15,19 +15,19 @@ pub enum Encoding {
     Yaml,
 }
 
-/// What of an object the client wants to see.
+/// The representation of objects that the client requests with the `as` parameter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Shape {
-    /// As they are.
+    /// Complete objects.
     #[default]
     Whole,
-    /// Rows and columns, in `meta.k8s.io/v1` or `v1beta1`.
+    /// A Table, in `meta.k8s.io/v1` or `v1beta1`.
     Table(&'static str),
-    /// Metadata alone: of one object or of a list's items.
+    /// PartialObjectMetadata, of one object or of the items of a list.
     Partial(&'static str),
 }
 
-/// In which form an answer is wanted.
+/// The negotiated format of a response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Accept {
     /// JSON or YAML.
@@ -36,16 +36,16 @@ pub struct Accept {
     pub shape: Shape,
 }
 
-/// How the groups and their resources are told.
+/// The format of a discovery document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Discovery {
-    /// `APIGroupList` and the like.
+    /// Legacy discovery: `APIGroupList` and related kinds.
     Plain,
-    /// Everything in one answer, in this version of `apidiscovery.k8s.io`.
+    /// Aggregated discovery, in this version of `apidiscovery.k8s.io`.
     Aggregated(&'static str),
 }
 
-/// The most clauses of an Accept header that are looked at.
+/// The maximum number of clauses that are read from an Accept header.
 const MAX_CLAUSES: usize = 32;
 const AVAILABLE: &str = "application/json, application/yaml, application/vnd.kubernetes.protobuf";
 
@@ -64,7 +64,7 @@ impl Clause<'_> {
     }
 }
 
-/// The clauses, the most wanted first.
+/// Parses the clauses of an Accept header, sorted by descending quality.
 fn clauses(header: &str) -> Vec<Clause<'_>> {
     let mut clauses = header
         .split(',')
@@ -101,7 +101,7 @@ fn version(text: Option<&str>) -> Option<&'static str> {
 }
 
 impl Accept {
-    /// Reads an Accept header. Protobuf is passed over: answers are JSON or YAML.
+    /// Parses an Accept header. Protobuf clauses are skipped, because responses are always JSON or YAML.
     pub fn parse(header: &str) -> Result<Self, Failure> {
         if header.trim().is_empty() {
             return Ok(Self::default());
@@ -146,7 +146,7 @@ fn unproduced() -> Failure {
     .with_details(json!({}))
 }
 
-/// What is looked at first where the paths are the reference server's own: one of the types has to be named, or any.
+/// Checks that the header names a supported media type or `*/*`. kube-apiserver checks this first on its built-in paths.
 pub fn produced(header: &str) -> Result<(), Failure> {
     let is_known = |clause: &str| {
         let type_ = clause.split(';').next().unwrap_or_default().trim();
@@ -158,7 +158,7 @@ pub fn produced(header: &str) -> Result<(), Failure> {
     Err(unproduced())
 }
 
-/// The failure of an Accept header for kinds that are not the reference server's own.
+/// Returns the 406 error that lists the accepted media types, as kube-apiserver sends it for custom resources.
 pub fn unacceptable() -> Failure {
     Failure::new(
         StatusCode::NOT_ACCEPTABLE,
@@ -168,12 +168,12 @@ pub fn unacceptable() -> Failure {
 }
 
 impl Discovery {
-    /// Reads an Accept header; empty is anything. `is_root`: everything can be told in one answer there.
+    /// Parses an Accept header. An empty one accepts anything. Aggregated discovery requires `is_root` (`/api` or `/apis`).
     pub fn parse(header: &str, is_root: bool) -> Result<Self, Failure> {
         if header.trim().is_empty() {
             return Ok(Self::Plain);
         }
-        // Whoever wants another encoding gets JSON, when nothing else fits.
+        // A client that accepts only YAML or protobuf gets JSON.
         let mut is_encoded = false;
         for clause in clauses(header) {
             let is_json = match clause.type_ {

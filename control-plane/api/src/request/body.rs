@@ -1,4 +1,4 @@
-//! Objects in request bodies: JSON, YAML and protobuf, and what is wrong with them.
+//! Decodes objects from JSON, YAML and protobuf request bodies, with the error messages of kube-apiserver.
 
 use std::fmt::Write as _;
 
@@ -13,7 +13,7 @@ use crate::{json_type::expected, kind::Kind, protobuf, protobuf::Decoder, status
 /// The media type of a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Media {
-    /// `application/json`, or none at all.
+    /// `application/json`, or no Content-Type.
     Json,
     /// `application/yaml`
     Yaml,
@@ -27,12 +27,12 @@ pub enum Media {
     StrategicMergePatch,
     /// `application/apply-patch+yaml`
     ApplyYaml,
-    /// Whatever else.
+    /// Any other media type.
     Other,
 }
 
 impl Media {
-    /// Reads a Content-Type header; none at all is JSON.
+    /// Parses a Content-Type header. A missing header means JSON.
     pub fn parse(header: Option<&str>) -> Self {
         let type_ = header.and_then(|header| header.split(';').next());
         let type_ = type_.map(|type_| type_.trim().to_ascii_lowercase());
@@ -49,7 +49,7 @@ impl Media {
     }
 }
 
-/// Refuses a body whose media type is not for objects, or not for this kind.
+/// Returns the 415 error for a body whose media type is not supported.
 pub fn unsupported_media() -> Failure {
     Failure::new(
         StatusCode::UNSUPPORTED_MEDIA_TYPE,
@@ -67,12 +67,12 @@ fn json_with_repeats(text: &[u8]) -> Result<Parsed, String> {
     parse(text, &[]).map_err(|error| error.to_string())
 }
 
-/// Reads a text as YAML. JSON is YAML too, and is read as JSON.
+/// Parses a request body as YAML. A body that is a JSON object goes to the JSON parser.
 pub fn yaml(text: &[u8]) -> Result<Value, String> {
     as_json(text).map_or_else(|| as_yaml(text), |parsed| Ok(parsed.value))
 }
 
-/// The same, and what is to be said of a key that it has more than once.
+/// Like [`yaml`], but also returns the error message for duplicate keys, if there are any.
 pub(crate) fn yaml_with_repeats(text: &[u8]) -> Result<(Value, Option<String>), String> {
     Ok(match as_json(text) {
         Some(Parsed {
@@ -99,7 +99,7 @@ fn as_yaml(text: &[u8]) -> Result<Value, String> {
         with_snippet: false,
     };
     match serde_saphyr::from_str_with_options(text, options.clone()) {
-        // The first document counts.
+        // Only the first document is used.
         Err(serde_saphyr::Error::MultipleDocuments { .. }) => {
             serde_saphyr::from_multiple_with_options::<Untrusted>(text, options)
                 .map(|documents| documents.into_iter().next().unwrap_or_default())
@@ -110,7 +110,7 @@ fn as_yaml(text: &[u8]) -> Result<Value, String> {
     .map_err(|error| format!("yaml: {}", yaml_problem(&error.to_string())))
 }
 
-/// What is wrong with a YAML text, in the words that clients know where there are such.
+/// Rewrites a YAML parse error in the wording of go-yaml, where an equivalent exists.
 fn yaml_problem(text: &str) -> String {
     let unclosed = |bracket: &str| {
         let place = text.strip_prefix(&format!("unclosed bracket '{bracket}' at line "))?;
@@ -133,8 +133,7 @@ fn yaml_problem(text: &str) -> String {
     text.to_owned()
 }
 
-/// The keys that a map of a YAML text has more than once, in the words that clients know: of a text of one line all of
-/// them, otherwise the first.
+/// Returns go-yaml's error message for duplicate keys. It names all duplicates of single-line JSON, and otherwise the first.
 fn repeated_key(text: &[u8]) -> Option<String> {
     if text.first() == Some(&b'{') {
         let keys = duplicate_fields::keys(text);
@@ -170,14 +169,14 @@ fn repeated_key(text: &[u8]) -> Option<String> {
     }
 }
 
-/// An object that was read from a body.
+/// An object that was decoded from a request body.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Read {
-    /// As the body has it.
+    /// The object as the client sent it.
     pub object: Value,
-    /// What is to be said of fields that were there more than once.
+    /// The messages about duplicate fields.
     pub repeated: Vec<String>,
-    /// The text of JSON: what is to be said of its fields is said in their order.
+    /// The raw JSON, kept so that field errors can be reported in document order.
     text: Bytes,
 }
 
@@ -191,7 +190,7 @@ impl From<Value> for Read {
 }
 
 impl Read {
-    /// What is to be said of the fields of the text, of which these are `unknown`.
+    /// Returns the strict decoding errors: duplicate fields, and the `unknown` field paths.
     pub fn complaints(&mut self, unknown: Vec<String>) -> Vec<String> {
         let mut complaints = std::mem::take(&mut self.repeated);
         if unknown.is_empty() {
@@ -205,23 +204,23 @@ impl Read {
     }
 }
 
-/// What is said of a text whose version and kind cannot be read.
+/// Returns the message for a body whose apiVersion and kind cannot be decoded.
 pub fn no_version(why: &str) -> String {
     format!("couldn't get version/kind; json parse error: {why}")
 }
 
-/// The same of one that is no object.
+/// Returns the message for a body that is not an object.
 pub fn no_object(found: &Value) -> String {
     no_version(&expected("an object", found))
 }
 
-/// What is said of a field that a kind does not have.
+/// Returns the message for an unknown field.
 pub fn unknown_field(path: &str) -> String {
     format!("unknown field \"{path}\"")
 }
 
-/// Reads an object of `kind`, whatever its encoding. Its `apiVersion` and `kind` are those of the kind when this is
-/// done; a built-in kind may leave them out.
+/// Decodes an object of `kind` from a body in any supported encoding. On success, its `apiVersion` and `kind` are set to those
+/// of `kind`. The body of a built-in kind may omit them.
 pub fn object(text: &Bytes, media: Media, kind: &Kind) -> Result<Read, Failure> {
     let unrecognized = |why: &str| {
         Failure::bad_request(format!(
@@ -247,7 +246,7 @@ pub fn object(text: &Bytes, media: Media, kind: &Kind) -> Result<Read, Failure> 
     };
     let value = match value {
         Value::Null if kind.builtin => json!({}),
-        // A typed object is written to by both.
+        // Go decodes a duplicate field into the same struct, which merges both values.
         _ if media == Media::Json && kind.builtin && !repeated.is_empty() => {
             merged(text).unwrap_or(value)
         }
@@ -339,8 +338,8 @@ fn other_version(found: &str, expected: &str) -> Failure {
     ))
 }
 
-/// A body that is not what its URL's built-in kind is: there is no such kind, or it is another one, or an older version.
-/// What is empty is as it should be.
+/// Returns the error for a body that does not match the built-in kind of its URL: an unknown kind, another kind, or an older
+/// version. An empty `version` or `found` stands for the expected value.
 fn mistaken(version: &str, found: &str, kind: &Kind) -> Failure {
     let expected = kind.api_version();
     let (version, found) = (
@@ -375,7 +374,7 @@ fn mistaken(version: &str, found: &str, kind: &Kind) -> Failure {
     ))
 }
 
-/// Versions that are known and not served, with their kinds.
+/// The versions that kube-apiserver recognizes but that are not served, with their kinds.
 const OLD: [(&str, &str); 24] = [
     (
         "admissionregistration.k8s.io/v1beta1",
@@ -451,12 +450,12 @@ const OLD: [(&str, &str); 24] = [
     ),
 ];
 
-/// What is said of a kind that there is not.
+/// Returns the message for a kind that does not exist.
 pub fn not_registered(kind: &str, version: &str) -> String {
     format!("no kind \"{kind}\" is registered for version \"{version}\" in scheme \"evenkeel\"")
 }
 
-/// What is to be said of an object in a version that has no schema: no field but the common ones is known.
+/// Returns the warnings for an object in a version without a schema: every field but type and object metadata is unknown.
 pub fn without_schema(object: &Value) -> Vec<String> {
     let fields = object.as_object().into_iter().flatten();
     fields
@@ -465,7 +464,7 @@ pub fn without_schema(object: &Value) -> Vec<String> {
         .collect()
 }
 
-/// A body of another kind than its URL's.
+/// Returns the error for a body whose kind does not match its URL.
 pub fn wrong_kind(value: &Value, found: &str, kind: &Kind) -> Failure {
     if kind.builtin {
         return mistaken("", found, kind);
@@ -479,7 +478,7 @@ pub fn wrong_kind(value: &Value, found: &str, kind: &Kind) -> Failure {
     Failure::invalid(kind.group, found, crate::object::meta::name(value), &errors)
 }
 
-/// A protobuf body. Kinds without a decoder do not take them.
+/// Decodes a protobuf body. Fails with 415 if the kind has no protobuf decoder.
 fn from_protobuf(text: &[u8], kind: &Kind) -> Result<Value, Failure> {
     let Some(decoder) = kind.protobuf else {
         return Err(Failure::new(
@@ -507,7 +506,7 @@ fn from_protobuf(text: &[u8], kind: &Kind) -> Result<Value, Failure> {
     Ok(fields.into())
 }
 
-/// The beginning of a body, for error texts: as it is when it looks like an object, else in hexadecimal.
+/// Returns the start of a body for error messages: as text if it looks like a JSON object, otherwise in hexadecimal.
 fn summary(text: &[u8]) -> String {
     const LENGTH: usize = 30;
     let head = &text[..text.len().min(LENGTH)];

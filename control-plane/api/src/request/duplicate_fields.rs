@@ -1,5 +1,4 @@
-//! Fields that a JSON text has more than once, or that a kind does not have: what clients are told of them, in the order of
-//! the text.
+//! Reports the duplicate and unknown fields of a JSON body in document order, for `fieldValidation`.
 
 use std::{
     borrow::Cow,
@@ -14,14 +13,13 @@ use serde::{
 
 use super::body::unknown_field;
 
-/// How many fields are named.
+/// The maximum number of duplicate fields that are reported.
 const NAMED: usize = 100;
 
-/// Paths that are longer are not looked for: comparing them takes time.
+/// Paths of this many bytes or more are not compared with the unknown fields, which bounds the cost.
 const LONGEST: usize = 512;
 
-/// What is to be said of the fields that occur more than once, and of those that are `unknown`. Of a text that is no JSON
-/// nothing is.
+/// Returns a message for each duplicate field and for each of the `unknown` paths. Returns none if `text` is not valid JSON.
 pub(crate) fn complaints(text: &[u8], unknown: Vec<String>) -> Vec<String> {
     let mut scan = Scan {
         unknown,
@@ -36,7 +34,7 @@ pub(crate) fn complaints(text: &[u8], unknown: Vec<String>) -> Vec<String> {
     scan.said
 }
 
-/// The keys that come again in an object of a JSON text, in order.
+/// Returns the duplicate keys of a JSON text, in document order.
 pub(super) fn keys(text: &[u8]) -> Vec<String> {
     let mut scan = Scan::default();
     let mut input = serde_json::Deserializer::from_slice(text);
@@ -50,15 +48,15 @@ pub(super) fn keys(text: &[u8]) -> Vec<String> {
 struct Scan {
     path: String,
     repeated: Vec<String>,
-    /// Those that were not come upon yet.
+    /// The unknown fields that the scan has not reached yet.
     unknown: Vec<String>,
     said: Vec<String>,
-    /// Keys that came again.
+    /// The duplicate keys, without their paths.
     keys: Vec<String>,
 }
 
 impl Scan {
-    /// Looks at the field at the path. `again`: its object had it before.
+    /// Checks the field at the current path. `is_duplicate` is set if its object already has that key.
     fn field(&mut self, again: bool) {
         if again && self.repeated.len() < NAMED {
             if !self.repeated.contains(&self.path) {
@@ -79,7 +77,7 @@ impl Scan {
 #[serde(transparent)]
 struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
 
-/// The value at the path of the scan.
+/// The visitor of the value at the scan's current path.
 struct Below<'s> {
     scan: &'s mut Scan,
 }

@@ -1,12 +1,12 @@
-//! What a request says: its path, its query, what it accepts and what it carries. Pure.
+//! Parses the path, query, headers and body of a request. All functions are pure.
 //!
-//! - [`path`]: which resource, or which other endpoint
-//! - [`query`]: parameters and the options they make
-//! - [`accept`]: in which form the answer goes out
+//! - [`path`]: the resource or other endpoint that a URL names
+//! - [`query`]: query parameters, list options and write options
+//! - [`accept`]: content negotiation
 //! - [`body`]: objects in JSON, YAML and protobuf
-//! - [`token`]: where a list goes on
-//! - [`duplicate_fields`]: fields that a JSON text has more than once
-//! - [`version`]: how versions of APIs compare
+//! - [`token`]: continue tokens of paginated lists
+//! - `duplicate_fields`: duplicate and unknown fields in JSON
+//! - [`version`]: the priority of API versions
 
 pub mod accept;
 pub mod body;

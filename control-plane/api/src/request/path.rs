@@ -1,8 +1,8 @@
-//! Paths: which resource, or which other endpoint.
+//! Parses URL paths into resource and non-resource routes.
 
 use http::Method;
 
-/// What a path names.
+/// The endpoint that a path names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Route {
     /// `/api`
@@ -18,37 +18,37 @@ pub enum Route {
         /// API version.
         version: String,
     },
-    /// Something in a group and version.
+    /// A resource path below a group and version.
     Resource(ResourcePath),
-    /// Anything else: `/healthz`.
+    /// Any other path, such as `/healthz`.
     Other,
 }
 
-/// A resource, an object or a part of an object.
+/// The path of a collection, an object or a subresource.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ResourcePath {
-    /// Empty for the core.
+    /// The API group, which is empty for the core group.
     pub group: String,
     /// API version.
     pub version: String,
-    /// `None` across namespaces, and for what has none.
+    /// The namespace, or `None` for all namespaces or a cluster-scoped resource.
     pub namespace: Option<String>,
-    /// Plural.
+    /// The plural resource name.
     pub resource: String,
-    /// `None` for a collection.
+    /// The object's name, or `None` for a collection.
     pub name: Option<String>,
-    /// `None` for the object itself.
+    /// The subresource, or `None` for the main resource.
     pub subresource: Option<String>,
-    /// The old `/watch/` form.
+    /// Whether the path has the deprecated `/watch/` prefix.
     pub watch: bool,
-    /// Nothing can be there: a segment is empty, or there are too many.
+    /// Whether the path has an empty segment or too many segments, and so names nothing.
     pub malformed: bool,
 }
 
-/// The most segments that a path may have; what is longer names nothing.
+/// The maximum number of path segments. A longer path names nothing.
 const MAX_SEGMENTS: usize = 16;
 
-/// Understands a path. `None`: a percent-escape is broken or does not make UTF-8.
+/// Parses a path. Returns `None` if a percent-escape is malformed or does not decode to UTF-8.
 pub fn parse(path: &str) -> Option<Route> {
     let trimmed = path.trim_matches('/');
     let mut segments = Vec::new();
@@ -92,8 +92,8 @@ fn resource(group: String, version: String, rest: Vec<String>) -> ResourcePath {
         path.watch = true;
     }
     let mut rest = rest.collect::<Vec<_>>();
-    // `/namespaces/a` is the namespace itself, `/namespaces/a/status` and `/namespaces/a/finalize` are parts of it, and
-    // `/namespaces/a/pods` are the pods in it.
+    // `/namespaces/a` is the namespace itself, `/namespaces/a/status` and `/namespaces/a/finalize` are its subresources, and
+    // `/namespaces/a/pods` is the collection of pods in it.
     if rest.len() > 2
         && rest[0] == "namespaces"
         && !(rest.len() == 3 && matches!(rest[2].as_str(), "status" | "finalize"))
@@ -105,13 +105,13 @@ fn resource(group: String, version: String, rest: Vec<String>) -> ResourcePath {
     path.resource = rest.next().unwrap_or_default();
     path.name = rest.next();
     path.subresource = rest.next();
-    // Behind a proxy there is another server's path.
+    // The segments after `proxy` are a path on the proxied server.
     let is_proxy = path.subresource.as_deref() == Some("proxy");
     path.malformed |= (rest.next().is_some() && !is_proxy) || path.resource.is_empty();
     path
 }
 
-/// The verb of a request to a resource, in RBAC's words; `None` for methods that no resource has.
+/// Returns the RBAC verb of a resource request, or `None` for a method that no resource supports.
 pub fn verb(method: &Method, path: &ResourcePath, watch: bool) -> Option<&'static str> {
     match (method.as_str(), path.name.is_some()) {
         ("GET" | "HEAD", true) if path.watch => Some("watch"),
@@ -127,7 +127,7 @@ pub fn verb(method: &Method, path: &ResourcePath, watch: bool) -> Option<&'stati
     }
 }
 
-/// Undoes percent-escapes. `None` when one is broken or the result is no UTF-8.
+/// Decodes percent-escapes. Returns `None` if one is malformed or the result is not UTF-8.
 pub fn decode(text: &str) -> Option<String> {
     if !text.contains('%') {
         return Some(text.to_owned());
@@ -228,7 +228,7 @@ mod tests {
     }
 
     proptest! {
-        /// Any text is understood or refused, and what is understood holds no percent-escape that came in.
+        /// Parsing and decoding accept or reject any text without a panic.
         #[test]
         fn never_panics(text in "[/a-z%0-9\\PC]{0,80}") {
             let _ = parse(&text);

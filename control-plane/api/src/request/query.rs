@@ -1,4 +1,4 @@
-//! Query parameters and the options that they make.
+//! Query parameters, and the list and write options that are parsed from them.
 
 use evenkeel_shared::field::{FieldError, FieldErrorKind};
 use serde_json::json;
@@ -6,15 +6,15 @@ use serde_json::json;
 use super::quote::quote;
 use crate::status::Failure;
 
-/// The parameters of a request, in order. Names may come more than once.
+/// The query parameters of a request, in order. A name may occur more than once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Query(Vec<(String, String)>);
 
-/// The most parameters that a request may have; further ones are not read.
+/// The maximum number of query parameters. Further ones are ignored.
 const MAX_PARAMETERS: usize = 64;
 
 impl Query {
-    /// Reads `a=b&c=d`. A pair with a broken escape is left out, as the reference server does.
+    /// Parses `a=b&c=d`. A pair with a malformed escape is skipped, as in kube-apiserver.
     pub fn parse(text: &str) -> Self {
         let mut pairs = Vec::new();
         for pair in text.split('&').filter(|pair| !pair.is_empty()) {
@@ -30,7 +30,7 @@ impl Query {
         Self(pairs)
     }
 
-    /// The first value of a parameter.
+    /// Returns the first value of a parameter.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.0
             .iter()
@@ -38,7 +38,7 @@ impl Query {
             .map(|(_, value)| value.as_str())
     }
 
-    /// Every value of a parameter.
+    /// Returns all values of a parameter.
     pub fn all<'a>(&'a self, name: &'static str) -> impl Iterator<Item = &'a str> {
         self.0
             .iter()
@@ -46,18 +46,18 @@ impl Query {
             .map(|(_, value)| value.as_str())
     }
 
-    /// The first value of a parameter; empty when absent.
+    /// Returns the first value of a parameter, or an empty string if it is absent.
     pub fn text(&self, name: &str) -> &str {
         self.get(name).unwrap_or_default()
     }
 
-    /// Any value counts as true, save `0` and `false`; absent is false.
+    /// Returns a boolean parameter. It is true unless it is absent, `0` or `false`.
     pub fn flag(&self, name: &str) -> bool {
         self.get(name)
             .is_some_and(|value| value != "0" && !value.eq_ignore_ascii_case("false"))
     }
 
-    /// A whole number; a value that is none is refused.
+    /// Returns an integer parameter. Fails with 400 if the value is not an integer.
     pub fn number(&self, name: &str) -> Result<Option<i64>, Failure> {
         match self.get(name) {
             None => Ok(None),
@@ -72,7 +72,7 @@ impl Query {
 }
 
 impl Query {
-    /// Whether a parameter is a duration as Go reads one (`1m30s`); absent and empty ones are.
+    /// Checks that a parameter is absent, empty or a Go duration (`1m30s`).
     pub fn duration(&self, name: &str) -> Result<(), String> {
         let text = self.get(name).unwrap_or_default();
         let mut rest = text.trim_start_matches(['+', '-']);
@@ -105,7 +105,7 @@ impl Query {
 /// `resourceVersionMatch`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Match {
-    /// It does not say.
+    /// The parameter is not set.
     #[default]
     Unset,
     /// `Exact`
@@ -117,30 +117,30 @@ pub enum Match {
 /// The options of a list and of a watch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListOptions {
-    /// `labelSelector`; empty is everything.
+    /// `labelSelector`. An empty one selects everything.
     pub label_selector: String,
-    /// `fieldSelector`; empty is everything.
+    /// `fieldSelector`. An empty one selects everything.
     pub field_selector: String,
-    /// `None`: no limit.
+    /// The page size, or `None` for no limit.
     pub limit: Option<usize>,
     /// `continue`; empty on the first page.
     pub continue_: String,
-    /// `resourceVersion`; empty is the newest state.
+    /// `resourceVersion`. An empty one requests the most recent state.
     pub resource_version: String,
     /// `resourceVersionMatch`.
     pub version_match: Match,
-    /// Whether to go on and tell of changes.
+    /// Whether the request is a watch.
     pub watch: bool,
     /// `allowWatchBookmarks`.
     pub bookmarks: bool,
-    /// `sendInitialEvents`; `None` when it does not say.
+    /// `sendInitialEvents`, or `None` if it is not set.
     pub send_initial_events: Option<bool>,
-    /// How long a watch goes on, in seconds.
+    /// The maximum duration of a watch, in seconds.
     pub timeout_seconds: Option<u64>,
 }
 
 impl ListOptions {
-    /// Reads and checks the options of a list or a watch.
+    /// Parses and validates the options of a list or a watch.
     pub fn parse(query: &Query, watch: bool) -> Result<Self, Failure> {
         let limit = query.number("limit")?;
         let timeout = query.number("timeoutSeconds")?;
@@ -252,28 +252,28 @@ impl ListOptions {
     }
 }
 
-/// `fieldValidation`.
+/// The `fieldValidation` parameter: how unknown and duplicate fields are treated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FieldValidation {
-    /// They are dropped.
+    /// The fields are dropped silently.
     Ignore,
-    /// They are dropped, with a warning.
+    /// The fields are dropped with a warning.
     #[default]
     Warn,
-    /// The request is refused.
+    /// The request is rejected.
     Strict,
 }
 
 /// The options of a write.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WriteOptions {
-    /// Do everything but store it.
+    /// Whether to process the request without storing the result.
     pub dry_run: bool,
-    /// Who writes; empty when the options do not say.
+    /// The field manager, or empty if it is not set.
     pub field_manager: String,
-    /// What becomes of unknown and repeated fields.
+    /// The treatment of unknown and duplicate fields.
     pub field_validation: FieldValidation,
-    /// Of an apply patch.
+    /// Whether a server-side apply takes over conflicting fields.
     pub force: bool,
 }
 
@@ -281,7 +281,7 @@ pub struct WriteOptions {
 const MAX_MANAGER: usize = 128;
 
 impl WriteOptions {
-    /// `kind`: `CreateOptions`, `UpdateOptions` or `PatchOptions`; `apply`: for a patch, whether it is an apply patch.
+    /// Parses the options of `kind` (`CreateOptions`, …). For a patch, `apply` tells whether it is a server-side apply.
     pub fn parse(query: &Query, kind: &str, apply: Option<bool>) -> Result<Self, Failure> {
         let mut errors = Vec::new();
         let manager = query.text("fieldManager");
@@ -345,7 +345,7 @@ fn check_manager(manager: &str, errors: &mut Vec<FieldError>) {
     }
 }
 
-/// Whether this is a dry run; values other than `All` are errors.
+/// Returns whether the `dryRun` values request a dry run. Adds an error for values other than `All`.
 pub fn dry_run(values: &[&str], errors: &mut Vec<FieldError>) -> bool {
     if values.iter().any(|value| *value != "All") {
         errors.push(FieldError::not_supported(
@@ -446,7 +446,7 @@ mod tests {
     }
 
     proptest! {
-        /// Any text makes some query, of bounded size.
+        /// Any text parses to a query of bounded size.
         #[test]
         fn never_panics(text in "[&=%+a-z0-9\\PC]{0,200}") {
             let query = Query::parse(&text);

@@ -1,6 +1,6 @@
 //! Quoting of user text in error messages.
 
-/// A text in double quotes with escapes as `%q` prints them.
+/// Quotes and escapes a text as Go's `%q` does.
 pub fn quote(text: &str) -> String {
     use std::fmt::Write as _;
     let mut quoted = String::with_capacity(text.len() + 2);

@@ -1,4 +1,4 @@
-//! Continue tokens: where a list goes on. The form is the reference server's, which some tools look into.
+//! Continue tokens of paginated lists. The format is that of kube-apiserver, because some tools inspect it.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde::{Deserialize, Serialize};
@@ -7,27 +7,27 @@ use crate::status::Failure;
 
 const VERSION: &str = "meta.k8s.io/v1";
 
-/// A continue token, read.
+/// A decoded continue token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token {
-    /// The revision of the first page, never 0. `None`: the list goes on with whatever is there now.
+    /// The revision of the first page, never 0. With `None`, the list continues from the latest state.
     pub revision: Option<u64>,
-    /// The last path of the page before, relative to the namespace of the list.
+    /// The path of the last object on the previous page, relative to the namespace of the list.
     pub path: String,
 }
 
-/// A token as its JSON has it.
+/// The JSON form of a token.
 #[derive(Serialize, Deserialize)]
 struct Written {
     v: String,
-    /// -1: whatever is there now.
+    /// The resourceVersion, or -1 for the latest state.
     rv: i64,
-    /// A path and a NUL.
+    /// The path, followed by a NUL.
     start: String,
 }
 
 impl Token {
-    /// Goes on behind `path` in the list of `revision`.
+    /// Returns a token that continues after `path` in the snapshot at `revision`.
     pub fn at(revision: u64, path: &str) -> Self {
         Self {
             revision: Some(revision),
@@ -35,7 +35,7 @@ impl Token {
         }
     }
 
-    /// Goes on behind `path` with whatever is there now.
+    /// Returns a token that continues after `path` in the latest state, so the list may be inconsistent.
     pub fn anew(path: &str) -> Self {
         Self {
             revision: None,
@@ -43,7 +43,7 @@ impl Token {
         }
     }
 
-    /// The text that clients hand back.
+    /// Encodes the token for `metadata.continue`.
     pub fn encode(&self) -> String {
         let written = Written {
             v: VERSION.to_owned(),
@@ -55,10 +55,10 @@ impl Token {
         URL_SAFE_NO_PAD.encode(serde_json::to_vec(&written).unwrap_or_default())
     }
 
-    /// Reads what a client handed back.
+    /// Decodes the value of the `continue` parameter.
     ///
     /// # Errors
-    /// 400: it is no token.
+    /// Fails with 400 if the text is not a valid token.
     pub fn decode(text: &str) -> Result<Self, Failure> {
         let invalid = |why: &str| {
             Failure::bad_request(format!(
@@ -104,7 +104,7 @@ mod tests {
     }
 
     proptest! {
-        /// A token gives back what was put in, and any other text is refused or read.
+        /// A token survives a round trip, and decoding any other text does not panic.
         #[test]
         fn tokens_go_around(revision in proptest::option::of(1..i64::MAX.unsigned_abs()), path in "[a-z0-9/-]{1,40}", noise in "\\PC{0,60}") {
             let token = Token { revision, path };

@@ -1,6 +1,6 @@
-//! Versions of APIs.
+//! The priority order of API versions.
 
-/// How a version compares: stable before beta before alpha, then by number.
+/// Returns a sort key that ranks stable above beta above alpha, and then by number.
 pub fn priority(version: &str) -> (u8, u32, u32) {
     let digits = |text: &str| text.parse::<u32>().unwrap_or_default();
     let number = version.trim_start_matches('v');

@@ -1,4 +1,4 @@
-//! Bodies of answers: a few bytes, a list that is made while it is sent, or a stream of events.
+//! Response bodies: a single buffer, a list that is encoded while it is sent, or a stream of watch events.
 
 use std::{
     pin::Pin,
@@ -18,11 +18,11 @@ use crate::{
     render::list::ListBytes,
 };
 
-/// The body of an answer.
+/// The body of a response.
 pub struct Body {
     content: Content,
     server: Arc<Server>,
-    /// Goes into the audit log when the body is dropped.
+    /// Logs the end of a watch in the audit log when the body is dropped.
     ending: Option<Ending>,
 }
 
@@ -32,18 +32,18 @@ enum Content {
     Watch(Watch),
 }
 
-/// A watch, and its place among the open ones, which it gives back when it is dropped.
+/// A watch stream, with the permit that counts it against `max_watches` until it is dropped.
 struct Watch {
     events: Pin<Box<dyn Stream<Item = Bytes> + Send>>,
     asker: Option<Box<Asker>>,
     _place: OwnedSemaphorePermit,
 }
 
-/// Who opened a watch with a certificate. They are told nothing more once it does not say so any more.
+/// The user who opened a watch with a client certificate. The watch ends once the certificate stops authenticating that user.
 struct Asker {
     peer: Arc<Peer>,
     user: Arc<UserInfo>,
-    /// That of the authenticators when they were last asked.
+    /// The generation of the authenticators at the last check.
     edition: Option<u64>,
 }
 
@@ -96,7 +96,7 @@ impl Body {
         matches!(self.content, Content::Watch(_))
     }
 
-    /// Whose watch it is: it goes on for as long as the certificate of the connection is theirs.
+    /// Binds a watch to its user: it continues only while the connection's certificate authenticates as `user`.
     pub(super) fn opened_by(&mut self, peer: Arc<Peer>, user: Arc<UserInfo>) {
         if let Content::Watch(watch) = &mut self.content {
             watch.asker = Some(Box::new(Asker {
@@ -107,7 +107,7 @@ impl Body {
         }
     }
 
-    /// What is dropped with the body.
+    /// Attaches the guard that logs the end of a watch when the body is dropped.
     pub(crate) fn when_it_ends(&mut self, ending: Ending) {
         self.ending = Some(ending);
     }

@@ -1,4 +1,4 @@
-//! Putting a server together.
+//! The builder of a [`Server`].
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::{
     openapi::{Definitions, Packed, cache},
 };
 
-/// A server that is being put together. Chains are asked in the order in which their links were added.
+/// Configures a [`Server`]. Authenticators, authorizers and admission plugins run in the order in which they were added.
 pub struct ServerBuilder {
     server: Server,
 }
@@ -63,42 +63,42 @@ impl ServerBuilder {
         }
     }
 
-    /// Without any, everybody is anonymous.
+    /// Adds an authenticator. Without any, every request is anonymous.
     #[must_use]
     pub fn authenticator(mut self, authenticator: Arc<dyn Authenticator>) -> Self {
         self.server.authenticators.push(authenticator);
         self
     }
 
-    /// Without any, nobody may do anything but read the public paths.
+    /// Adds an authorizer. Without any, only reads of the public paths are allowed.
     #[must_use]
     pub fn authorizer(mut self, authorizer: Arc<dyn Authorizer>) -> Self {
         self.server.authorizers.push(authorizer);
         self
     }
 
-    /// Adds a link to the chain of admission.
+    /// Adds an admission plugin.
     #[must_use]
     pub fn admission(mut self, admission: Arc<dyn Admission>) -> Self {
         self.server.admissions.push(admission);
         self
     }
 
-    /// Adds somebody who is told of every request.
+    /// Adds an observer that is notified of every request.
     #[must_use]
     pub fn observer(mut self, observer: Arc<dyn Observer>) -> Self {
         self.server.observers.push(observer);
         self
     }
 
-    /// Without it there is no audit log.
+    /// Enables the audit log, which is off by default.
     #[must_use]
     pub fn audit(mut self, audit: Audit) -> Self {
         self.server.audit = Some(audit);
         self
     }
 
-    /// Sets what a client may take.
+    /// Sets the limits on connections and requests.
     #[must_use]
     pub fn limits(mut self, limits: Limits) -> Self {
         self.server.lanes = Lanes::new(&limits);
@@ -108,63 +108,63 @@ impl ServerBuilder {
         self
     }
 
-    /// Who has which lane; without it all share one.
+    /// Sets the function that assigns a request to a priority level. By default, all requests share one level.
     #[must_use]
     pub fn lane_of(mut self, lane_of: LaneOf) -> Self {
         self.server.lane_of = lane_of;
         self
     }
 
-    /// The resource whose objects must exist before something is created in a namespace.
+    /// Sets the Namespace resource. An object can then be created only in a namespace that exists.
     #[must_use]
     pub fn namespaces(mut self, resource: Resource) -> Self {
         self.server.namespaces = Some(resource);
         self
     }
 
-    /// Sets what `/version` says.
+    /// Sets the response of `/version`.
     #[must_use]
     pub fn version(mut self, version: VersionInfo) -> Self {
         self.server.version = version;
         self
     }
 
-    /// A check of `/readyz` and `/healthz`, by its name.
+    /// Adds a named check to `/readyz` and `/healthz`.
     #[must_use]
     pub fn readiness(mut self, name: impl Into<String>, check: Check) -> Self {
         self.server.readiness.push((name.into(), check));
         self
     }
 
-    /// What `/readyz?verbose` tells beside the checks.
+    /// Sets the function that reports this replica's role in `/readyz?verbose`.
     #[must_use]
     pub fn role(mut self, role: Role) -> Self {
         self.server.role = Some(role);
         self
     }
 
-    /// A path that everybody may read.
+    /// Adds a path that can be read without authorization.
     #[must_use]
     pub fn public_path(mut self, path: impl Into<String>) -> Self {
         self.server.public_paths.push(path.into());
         self
     }
 
-    /// An endpoint that is no resource. A path that ends in `/` takes everything below it.
+    /// Adds a non-resource endpoint. A path that ends in `/` also matches every path below it.
     #[must_use]
     pub fn route(mut self, path: impl Into<String>, route: Arc<dyn Route>) -> Self {
         self.server.routes.push((path.into(), route));
         self
     }
 
-    /// What OpenAPI documents take their schemas from, beside those of definitions.
+    /// Sets the schema definitions for OpenAPI documents. CRDs supply their own.
     #[must_use]
     pub fn openapi(mut self, definitions: Definitions) -> Self {
         self.server.openapi = cache::Cache::new(definitions);
         self
     }
 
-    /// The server, ready to serve.
+    /// Builds the server.
     pub fn build(self) -> Arc<Server> {
         Arc::new(self.server)
     }

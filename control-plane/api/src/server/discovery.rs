@@ -1,4 +1,4 @@
-//! `/api`, `/apis` and what is below them: which groups, versions and resources there are.
+//! API discovery: the documents at and below `/api` and `/apis` that list groups, versions and resources.
 
 use std::{fmt::Write as _, sync::Arc};
 
@@ -18,11 +18,11 @@ use crate::{
 pub(crate) struct Document {
     pub body: Bytes,
     pub content_type: &'static str,
-    /// Quoted, as the header has it.
+    /// The ETag header value, including its quotes.
     pub etag: String,
 }
 
-/// Documents made of the table of kinds as it is, each once.
+/// The discovery documents of the current registry snapshot, each built on first use.
 #[derive(Default)]
 pub(crate) struct Cache {
     made: Mutex<Made>,
@@ -34,12 +34,12 @@ struct Made {
     documents: Vec<(Route, Discovery, Document)>,
 }
 
-/// The most documents that are kept.
+/// The maximum number of cached documents.
 const KEPT: usize = 512;
 
 impl Cache {
-    /// The document of a route; `None` when there is no such group or version. `host`: where the client reached the
-    /// server.
+    /// Returns the document of a route, or `None` if the group or version does not exist. `host` is the address at which the
+    /// client reached the server.
     pub fn document(
         &self,
         table: &Arc<Table>,
@@ -77,7 +77,7 @@ impl Cache {
     }
 }
 
-/// Only the two roots have an aggregated form.
+/// Returns the format to use: only `/api` and `/apis` have an aggregated one.
 fn form_of(route: &Route, form: Discovery) -> Discovery {
     match route {
         Route::Core | Route::Groups => form,
@@ -133,7 +133,7 @@ fn make(table: &Table, route: &Route, form: Discovery, host: &str) -> Option<Val
     }
 }
 
-/// The groups but the core one, in the order of registration.
+/// Returns all groups except the core group, in the order of registration.
 fn groups(table: &Table) -> Vec<&str> {
     let mut groups = Vec::new();
     for kind in &table.kinds {
@@ -144,7 +144,7 @@ fn groups(table: &Table) -> Vec<&str> {
     groups
 }
 
-/// The versions of a group with their kinds, the most stable and newest first.
+/// Returns the versions of a group with their kinds, the most stable and newest first.
 fn versions<'a>(table: &'a Table, group: &str) -> Vec<(&'a str, Vec<&'a Kind>)> {
     let mut versions: Vec<(&str, Vec<&Kind>)> = Vec::new();
     for kind in table.kinds.iter().filter(|kind| kind.group == group) {
@@ -227,7 +227,7 @@ fn resources(table: &Table, group: &str, version: &str) -> Option<Value> {
     }))
 }
 
-/// The parts of a kind in the order in which they are listed: the reference server sorts those of its own kinds.
+/// Returns the subresources of a kind in discovery order. kube-apiserver sorts them only for built-in kinds.
 fn subresources(kind: &Kind) -> Vec<&Subresource> {
     let mut parts = kind.subresources.iter().collect::<Vec<_>>();
     if kind.builtin {
@@ -257,7 +257,7 @@ fn resource(kind: &Kind) -> Value {
     if matches!(kind.storage, Storage::Stored) {
         let stored = match (&kind.conversion, kind.home) {
             (Some(conversion), _) if kind.home.is_none() => conversion.storage_version().to_owned(),
-            // One thing in two groups is stored in the older one.
+            // A resource that is served in two groups is stored in the older group.
             (_, Some((group, _))) => format!("{group}/v1"),
             _ => format!("{}/{}", kind.group, kind.version),
         };
@@ -267,7 +267,7 @@ fn resource(kind: &Kind) -> Value {
     named(kind, value)
 }
 
-/// The order is that of the reference server, which differs between its own kinds and custom ones.
+/// Returns the verbs of a kind in the order of kube-apiserver, which differs between built-in and custom kinds.
 fn verbs(kind: &Kind) -> Vec<&'static str> {
     let all: &[&str] = match (&kind.storage, kind.builtin) {
         (Storage::Review(_) | Storage::Deed(_), _) => &["create"],
@@ -300,7 +300,7 @@ fn verbs(kind: &Kind) -> Vec<&'static str> {
         .collect()
 }
 
-/// Group, version and kind of what a subresource answers, where that is not the object.
+/// Returns the group, version and kind of a subresource's response, if that is not the parent object.
 fn other_kind(kind: &SubresourceKind) -> Option<(&'static str, &'static str, &'static str)> {
     match kind {
         SubresourceKind::Scale { .. } => Some(("autoscaling", "v1", "Scale")),
@@ -352,7 +352,7 @@ fn aggregated(table: &Table, groups: &[&str], version: &str) -> Value {
 }
 
 fn aggregated_resource(kind: &Kind) -> Value {
-    // The reference server does not repeat where its own kinds are.
+    // kube-apiserver leaves the group and version empty for built-in kinds.
     let (group, version) = if kind.builtin {
         ("", "")
     } else {

@@ -1,4 +1,4 @@
-//! One request, from its head to the head of its answer.
+//! The handler chain of a request: authentication, impersonation, per-user limits, authorization, priority, audit and metrics.
 
 use std::{panic::AssertUnwindSafe, sync::Arc};
 
@@ -35,23 +35,23 @@ use crate::{
 pub(crate) const JSON: HeaderValue = HeaderValue::from_static("application/json");
 pub(super) const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 
-/// What is told of a request when it is done.
+/// The facts about a request that are collected for metrics, observers and the audit log.
 pub(super) struct Seen {
-    /// Who sent it.
+    /// The authenticated user.
     pub asker: Arc<UserInfo>,
-    /// Whom it is made as: the same, but for impersonation.
+    /// The effective user, which differs from the authenticated one under impersonation.
     pub user: Arc<UserInfo>,
     pub attributes: Attributes,
     pub lane: Lane,
     pub verb: &'static str,
     pub group: &'static str,
     pub resource: &'static str,
-    /// What the audit log will say; `None` without one.
+    /// The audit context, or `None` if the audit log is disabled.
     pub record: Option<Record>,
 }
 
-/// Answers a request. Nothing that a client sends makes this panic; what does all the same is answered 500 and costs
-/// no other request of the connection.
+/// Handles a request. No client input should cause a panic. If one happens anyway, the response is a 500, and other requests on
+/// the connection are not affected.
 pub(crate) async fn handle<B>(
     server: Arc<Server>,
     peer: Arc<Peer>,
@@ -121,7 +121,7 @@ fn fail(server: &Arc<Server>, seen: &mut Seen, failure: Failure) -> Response<Bod
     response
 }
 
-/// The audit log's line of a request, or its first one.
+/// Writes the audit event of a request, or the first event of a watch.
 fn put_on_record(
     server: &Server,
     peer: &Peer,
@@ -132,7 +132,7 @@ fn put_on_record(
     let (Some(audit), Some(record)) = (&server.audit, &seen.record) else {
         return;
     };
-    // One that failed before it was understood.
+    // The request failed before its attributes were parsed.
     let guessed = seen.verb.is_empty().then(|| Attributes {
         verb: method_verb(&parts.method).to_owned(),
         path: parts.uri.path().to_owned(),
@@ -185,11 +185,11 @@ fn tell(server: &Server, parts: &Parts, seen: &Seen, response: &Response<Body>, 
         method = %parts.method,
         path = parts.uri.path(),
         code,
-        "served"
+        "request served"
     );
 }
 
-/// The Status of a failure.
+/// Returns the response that carries an error's Status.
 pub(super) fn failed(server: &Arc<Server>, failure: &Failure) -> Response<Body> {
     let mut response = Response::new(Body::whole(
         server,
@@ -219,7 +219,7 @@ pub(super) fn warn<'w>(headers: &mut HeaderMap, warnings: impl Iterator<Item = &
     }
 }
 
-/// A header as text; empty when absent or no text.
+/// Returns a header's value, or an empty string if the header is absent or not ASCII.
 pub(super) fn header_text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> &'a str {
     headers
         .get(name)
@@ -299,7 +299,7 @@ where
     non_resource::answer(server, parts, &query, &route, body, seen).await
 }
 
-/// Counts the request among those of whom it is made as.
+/// Counts the request against the limits of its effective user.
 fn share<'a>(
     server: &'a Server,
     peer: &Peer,
@@ -374,7 +374,7 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
         .then_some(token.trim())
 }
 
-/// Who asks: by the request's bearer token, or else by the connection.
+/// Authenticates a request by its bearer token, or else by the connection's client certificate.
 pub(super) fn authenticate(
     server: &Server,
     peer: &Peer,
@@ -400,13 +400,13 @@ pub(super) fn authenticate(
             Ok(user)
         }
         Err(error) => {
-            tracing::debug!(%error, "credentials refused");
+            tracing::debug!(%error, "failed to authenticate request");
             Err(Failure::unauthorized())
         }
     }
 }
 
-/// Makes the request that of the user whom its headers name, when there is one and who asks may act as them.
+/// Applies the impersonation headers, if there are any. Fails unless the authenticated user may impersonate that identity.
 fn impersonate(server: &Server, headers: &HeaderMap, seen: &mut Seen) -> Result<(), Failure> {
     let Some(wanted) = impersonation::wanted(headers)? else {
         return Ok(());
@@ -418,14 +418,14 @@ fn impersonate(server: &Server, headers: &HeaderMap, seen: &mut Seen) -> Result<
     Ok(())
 }
 
-/// How much of a request that was understood goes into the audit log.
+/// Sets the audit level from the request's attributes.
 fn set_level(server: &Server, seen: &mut Seen) {
     if let (Some(audit), Some(record)) = (&server.audit, &mut seen.record) {
         record.level = audit.level_of(&seen.attributes);
     }
 }
 
-/// Whether the request may be made, and for the audit log why.
+/// Authorizes the request, and records the decision and its reason for the audit log.
 fn authorize_seen(server: &Server, seen: &mut Seen) -> Result<(), Failure> {
     let Some(record) = seen
         .record
@@ -446,7 +446,7 @@ fn authorize_seen(server: &Server, seen: &mut Seen) -> Result<(), Failure> {
     ))
 }
 
-/// Whether a user may do something; the failure says what not.
+/// Authorizes a user for the given attributes. The error names the denied action.
 pub(crate) fn authorize(
     server: &Server,
     user: &UserInfo,
@@ -459,7 +459,7 @@ pub(crate) fn authorize(
     Err(denial::forbidden(user, attributes, &verdict.reason))
 }
 
-/// Reads a body, up to the limit.
+/// Reads a request body of at most `max_body` bytes.
 pub(super) async fn read<B>(server: &Server, parts: &Parts, body: B) -> Result<Bytes, Failure>
 where
     B: http_body::Body<Data = Bytes> + Send + Unpin,

@@ -7,7 +7,7 @@ use http::StatusCode;
 use super::Server;
 use crate::request::query::Query;
 
-/// An answer in plain text.
+/// The plain-text response of a health endpoint.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Health {
     pub code: StatusCode,
@@ -17,7 +17,7 @@ pub(crate) struct Health {
 type Outcome<'a> = (&'a str, Result<(), String>);
 
 impl Server {
-    /// Answers a health path; `None` when it names no check.
+    /// Serves a health path. Returns `None` if the path names an unknown check.
     pub(crate) fn health(&self, path: &str, query: &Query) -> Option<Health> {
         let path = path.trim_matches('/');
         let (endpoint, name) = match path.split_once('/') {
@@ -26,7 +26,7 @@ impl Server {
         };
         let mut checks = self.checks(endpoint);
         if let Some(name) = name {
-            // What says nothing of being alive can be asked for all the same.
+            // A readiness check can also be requested by name below `/livez`.
             let all = checks.into_iter().chain(self.checks("readyz"));
             let (_, outcome) = all.into_iter().find(|(found, _)| *found == name)?;
             return Some(match outcome {
@@ -52,7 +52,7 @@ impl Server {
         ))
     }
 
-    /// Being alive is answering at all; being ready is more.
+    /// Runs the checks of an endpoint. `/livez` has only `ping`. The others add the readiness checks and `shutdown`.
     fn checks(&self, endpoint: &str) -> Vec<Outcome<'_>> {
         let mut checks = vec![("ping", Ok(()))];
         if endpoint != "livez" {

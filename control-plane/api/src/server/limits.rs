@@ -1,46 +1,46 @@
-//! What a client may take of the server.
+//! The server's limits on connections and requests.
 
 use std::time::Duration;
 
-/// Sizes, counts and times that bound every client. The defaults serve a fleet of some ten thousand agents.
+/// The size, concurrency and time limits for clients. The defaults suit a fleet of about ten thousand agents.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Open connections; further ones are closed at once.
+    /// The maximum number of open connections. Further ones are closed at once.
     pub max_connections: usize,
-    /// Streams of one HTTP/2 connection at a time.
+    /// The maximum number of concurrent streams on one HTTP/2 connection.
     pub max_streams: u32,
-    /// Requests of one [lane](super::Lane) that are being handled at a time, watches aside; further ones wait.
+    /// The maximum number of in-flight requests in each [priority level](super::PriorityLevel), except watches. More are queued.
     pub max_in_flight: usize,
-    /// Requests of one lane that wait; further ones are answered 429.
+    /// The maximum number of queued requests in each priority level. Further ones get a 429.
     pub max_waiting: usize,
-    /// Requests of one identity that are being handled or wait, heartbeats apart; further ones are answered 429. 0: any number.
+    /// The maximum of one user's in-flight and queued requests; heartbeats count separately. Further ones get a 429. 0 disables.
     pub max_in_flight_per_identity: usize,
-    /// Requests a second of one identity, watches included, over some seconds; further ones are answered 429. 0: any number.
+    /// The maximum requests per second of one user, including watches, with a 4 s burst. Further ones get a 429. 0 disables.
     pub max_rate_per_identity: usize,
-    /// How long a request waits at most before it is answered 429.
+    /// How long a request may queue before it gets a 429.
     pub max_wait: Duration,
-    /// The same for what agents send beside heartbeats. They give up after 15 s, and a place does not end the waiting: when
-    /// more comes than can be done, a long queue leaves only such work to do as nobody waits for any more.
+    /// `max_wait` for agents' requests other than heartbeats. Agents time out after 15 s, which includes processing time. Under
+    /// overload, a long queue would leave the server processing only requests whose clients have given up.
     pub max_wait_of_agents: Duration,
-    /// Open watches; further ones are answered 429.
+    /// The maximum number of open watches. Further ones get a 429.
     pub max_watches: usize,
-    /// The body of a request, in bytes; more is answered 413.
+    /// The maximum size of a request body, in bytes. A larger one gets a 413.
     pub max_body: usize,
-    /// Path and query of a request, in bytes; more is answered 414.
+    /// The maximum length of the path and query, in bytes. A longer one gets a 414.
     pub max_url: usize,
-    /// The headers of a request, in bytes.
+    /// The maximum size of the request headers, in bytes.
     pub max_headers: u32,
-    /// For a TLS handshake.
+    /// The timeout of a TLS handshake.
     pub handshake_timeout: Duration,
-    /// For the head of an HTTP/1.1 request, and how long such a connection may be idle.
+    /// The timeout for reading the headers of an HTTP/1.1 request, which is also the idle timeout of such a connection.
     pub header_timeout: Duration,
-    /// For a request, its body included; watches aside.
+    /// The timeout of a request, including reading its body. It does not apply to watch streams.
     pub request_timeout: Duration,
-    /// How often an idle HTTP/2 connection is asked whether it still is there.
+    /// The interval of keep-alive pings on an idle HTTP/2 connection.
     pub ping_interval: Duration,
-    /// How long it may take to answer.
+    /// The timeout of a keep-alive ping.
     pub ping_timeout: Duration,
-    /// How long requests may go on after the server was told to stop.
+    /// How long in-flight requests may continue after shutdown begins.
     pub drain_timeout: Duration,
 }
 

@@ -1,4 +1,4 @@
-//! What the server counts.
+//! The API server's Prometheus metrics.
 
 use std::sync::atomic::AtomicU64;
 
@@ -8,7 +8,7 @@ use prometheus_client::{
     registry::Registry,
 };
 
-/// By what requests are counted. The resource is empty for paths that name none that is served.
+/// The labels of the request counter. `resource` is empty if the path names no served resource.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub(crate) struct RequestLabels {
     pub verb: &'static str,
@@ -17,21 +17,21 @@ pub(crate) struct RequestLabels {
     pub code: u16,
 }
 
-/// By what places are counted.
+/// The labels of the in-flight gauge. `lane` is the priority level.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub(crate) struct LaneLabels {
     pub lane: &'static str,
 }
 
-/// By what refusals are counted.
+/// The labels of the counter of rejected requests.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub(crate) struct RefusalLabels {
     pub lane: &'static str,
-    /// `full`: everybody's were too many; `concurrency` and `rate`: those of one identity.
+    /// `full` if the priority level was saturated; `concurrency` or `rate` if a per-user limit was exceeded.
     pub reason: &'static str,
 }
 
-/// By what latencies are told.
+/// The labels of the latency histogram.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub(crate) struct LatencyLabels {
     pub verb: &'static str,
@@ -39,7 +39,7 @@ pub(crate) struct LatencyLabels {
     pub resource: &'static str,
 }
 
-/// Seconds: from a renewal that costs nothing to a client that waits for a revision.
+/// The latency buckets in seconds, from a Lease renewal to a read that waits for a resourceVersion.
 const BUCKETS: [f64; 11] = [
     0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.5, 2.0, 10.0,
 ];
@@ -79,17 +79,17 @@ impl Metrics {
         );
         registry.register(
             "evenkeel_api_request_seconds",
-            "Time to the head of the answer, in seconds, watches aside",
+            "Time until the response headers are sent, in seconds, excluding watches",
             metrics.seconds.clone(),
         );
         registry.register(
             "evenkeel_api_requests_in_flight",
-            "Requests that are being handled by lane, watches aside",
+            "In-flight requests by priority level (lane), excluding watches",
             metrics.in_flight.clone(),
         );
         registry.register(
             "evenkeel_api_requests_refused",
-            "Requests answered 429 by lane and reason: the lane was full, or one identity sent too many",
+            "Requests rejected with 429, by priority level (lane) and reason: the level was full, or a user exceeded its concurrency or rate limit",
             metrics.refused_requests.clone(),
         );
         registry.register(
@@ -109,7 +109,7 @@ impl Metrics {
         );
         registry.register(
             "evenkeel_api_tls_handshakes_failed",
-            "TLS handshakes that failed or took too long",
+            "TLS handshakes that failed or timed out",
             metrics.failed_handshakes.clone(),
         );
         registry.register(
@@ -119,7 +119,7 @@ impl Metrics {
         );
         registry.register(
             "evenkeel_api_sent_bytes",
-            "Bytes of the bodies of answers",
+            "Bytes of response bodies",
             metrics.sent_bytes.clone(),
         );
         metrics

@@ -1,16 +1,16 @@
-//! The server: what it serves, by which rules, within which limits.
+//! The HTTP server: connections, the handler chain, limits and endpoints.
 //!
-//! - [`builder`]: putting one together
-//! - [`limits`]: what a client may take
-//! - [`priority`]: whose requests have which places
-//! - [`user_limits`]: what one identity may take
-//! - [`peer`]: the other side of a connection
-//! - [`serve`]: listeners, TLS, connections, shutdown
-//! - [`handle`]: one request, from its head to the head of its answer
-//! - [`resource`]: requests to resources
-//! - [`non_resource`]: requests to paths that are no resources
-//! - [`body`]: bodies of answers
-//! - [`health`], [`discovery`], [`openapi`](mod@openapi), [`version`], [`metrics`]: endpoints that are no resources
+//! - [`builder`]: the configuration of a server
+//! - [`limits`]: size, concurrency and time limits
+//! - `priority`: priority levels, each with its own concurrency limit
+//! - `user_limits`: per-user concurrency and rate limits
+//! - `peer`: the client of a connection, and its cached identity
+//! - `serve`: listeners, TLS, connections, shutdown
+//! - `handle`: the handler chain of a request
+//! - `resource`, `verb`: resource requests
+//! - `non_resource`: the dispatch of non-resource requests
+//! - [`body`]: response bodies
+//! - `health`, `discovery`, `openapi`, [`version`], `metrics`: non-resource endpoints
 
 pub mod body;
 pub mod builder;
@@ -49,15 +49,15 @@ use crate::{
     kind::Registry,
 };
 
-/// Says whether a part of the process is ready, or why not.
+/// A readiness check, which returns the reason if a component is not ready.
 pub type Check = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 
-/// Says what this process is to others with the same store, in a word.
+/// A function that returns this replica's role in one word, such as `leader`.
 pub type Role = Arc<dyn Fn() -> &'static str + Send + Sync>;
 
-/// An endpoint that is no resource. It is authorized as a path, by the lower-case method.
+/// The handler of a non-resource endpoint. Requests are authorized by path, with the lower-case HTTP method as the verb.
 pub trait Route: Send + Sync {
-    /// Answers one request, authorized, its body read.
+    /// Handles one authorized request whose body has been read.
     fn answer(
         &self,
         user: Arc<UserInfo>,
@@ -66,7 +66,7 @@ pub trait Route: Send + Sync {
     ) -> BoxFuture<'_, Response<Bytes>>;
 }
 
-/// A generic API server over a table of kinds.
+/// A generic API server for the kinds in a registry.
 pub struct Server {
     store: Store,
     registry: Arc<Registry>,
@@ -87,30 +87,30 @@ pub struct Server {
     controller_metrics: evenkeel_runtime::Metrics,
     discovery: discovery::Cache,
     openapi: crate::openapi::cache::Cache,
-    /// Requests that are being handled, watches aside.
+    /// The concurrency limits of the priority levels. They do not apply to watches.
     lanes: priority::Lanes,
     lane_of: LaneOf,
     shares: user_limits::Shares,
-    /// Watches that are open.
+    /// One permit for each watch that may be open.
     watches: Arc<Semaphore>,
     /// Cancelled when the server shuts down.
     ending: CancellationToken,
-    /// A child of it: cancelled when the connections of today are to end, which others follow.
+    /// A child of `shutdown`. Cancelling it drains the current connections, and a fresh token then replaces it.
     season: Mutex<CancellationToken>,
 }
 
 impl Server {
-    /// Begins a server over a store and a table of kinds.
+    /// Returns a builder for a server over `store` that serves the kinds in `registry`.
     pub fn builder(store: Store, registry: Arc<Registry>) -> ServerBuilder {
         ServerBuilder::new(store, registry)
     }
 
-    /// Where its objects are.
+    /// Returns the server's store.
     pub fn store(&self) -> &Store {
         &self.store
     }
 
-    /// The kinds that it serves.
+    /// Returns the registry of served kinds.
     pub fn registry(&self) -> &Arc<Registry> {
         &self.registry
     }
@@ -125,13 +125,12 @@ impl Server {
         }
     }
 
-    /// Where other parts of the process register their metrics, before it serves.
+    /// Returns the metrics registry, in which other components register their metrics before the server starts.
     pub fn metrics_registry(&self) -> Arc<Mutex<MetricsRegistry>> {
         Arc::clone(&self.metrics_registry)
     }
 
-    /// Answers one request as if it had come over a connection without TLS: for tests, and for whatever speaks HTTP to
-    /// this server inside the process.
+    /// Handles one request as if it had arrived on a connection without TLS. This is for tests and in-process HTTP clients.
     pub async fn answer<B>(self: &Arc<Self>, request: http::Request<B>) -> Response<body::Body>
     where
         B: http_body::Body<Data = Bytes> + Send + Unpin,
@@ -140,8 +139,8 @@ impl Server {
         handle::handle(Arc::clone(self), Arc::default(), request).await
     }
 
-    /// The same as a user for whom this process vouches: for parts of it that are clients like any other, with the rights of
-    /// one.
+    /// Handles one request as `user`, without authentication. This is for in-process components that must be authorized like
+    /// any other client.
     pub async fn answer_as<B>(
         self: &Arc<Self>,
         user: Arc<UserInfo>,
@@ -155,7 +154,7 @@ impl Server {
         handle::handle(Arc::clone(self), peer, request).await
     }
 
-    /// Whether a user may do what follows from a request: creating what is to be changed and is not there.
+    /// Authorizes an action that a request implies, such as the create of an object that an update does not find.
     pub(crate) fn authorize(
         &self,
         user: &UserInfo,
@@ -172,15 +171,15 @@ impl Server {
         self.namespaces.as_ref()
     }
 
-    /// Ends every connection in order, and takes new ones: watches end, clients are told to send no further request
-    /// (GOAWAY), and what is being handled may finish within the drain timeout. For a server that others can stand in for.
+    /// Drains all current connections while accepting new ones, so that clients can move to another replica. Watches end,
+    /// clients get a GOAWAY, and in-flight requests may finish within the drain timeout.
     pub fn dismiss(&self) {
         let next = self.ending.child_token();
         let season = std::mem::replace(&mut *self.season.lock(), next);
         season.cancel();
     }
 
-    /// Ends when connections and watches that begin now are to end.
+    /// Returns the token that is cancelled when the connections and watches that start now must drain.
     pub(crate) fn season(&self) -> CancellationToken {
         self.season.lock().clone()
     }

@@ -1,4 +1,4 @@
-//! Requests to paths that are no resources: endpoints of the program, health, version, metrics, OpenAPI, discovery.
+//! Non-resource requests: custom endpoints, health, version, metrics, OpenAPI and discovery.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use crate::{
 const METRICS: HeaderValue =
     HeaderValue::from_static("application/openmetrics-text; version=1.0.0; charset=utf-8");
 
-/// An answer in plain text.
+/// Returns a plain-text response.
 fn text(server: &Arc<Server>, code: StatusCode, text: impl Into<Bytes>) -> Response<Body> {
     let mut response = Response::new(Body::whole(server, text));
     *response.status_mut() = code;
@@ -35,12 +35,12 @@ fn text(server: &Arc<Server>, code: StatusCode, text: impl Into<Bytes>) -> Respo
     response
 }
 
-/// The answer to a path that names nothing at all.
+/// Returns the plain-text 404 response for an unknown path.
 pub(super) fn nothing_there(server: &Arc<Server>) -> Response<Body> {
     text(server, StatusCode::NOT_FOUND, "404 page not found\n")
 }
 
-/// Answers a request that was authorized, where it had to be.
+/// Handles a non-resource request that is authorized or goes to a public path.
 pub(super) async fn answer<B>(
     server: &Arc<Server>,
     parts: &Parts,
@@ -92,7 +92,7 @@ where
     }
     match route {
         Route::Other | Route::Resource(_) => Ok(nothing_there(server)),
-        // The list of groups is told whatever the method is, as the reference server does.
+        // kube-apiserver returns the group list for any method.
         Route::Groups => Ok(discovery(server, parts, route)),
         _ if !read_only => Err(Failure::method_not_allowed()),
         route => Ok(discovery(server, parts, route)),

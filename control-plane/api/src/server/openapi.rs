@@ -1,4 +1,4 @@
-//! `/openapi/v3` and what is below it, and `/openapi/v2`.
+//! The `/openapi/v2` and `/openapi/v3` endpoints.
 
 use std::sync::Arc;
 
@@ -17,13 +17,13 @@ use crate::{
     status::Failure,
 };
 
-/// How clients ask for the message, and what it is called in the answer.
+/// The prefix of the Accept header that requests protobuf, and the Content-Type of that response.
 const ASKED: &str = "application/com.github.proto-openapi.spec.v2";
 const MESSAGE: HeaderValue =
     HeaderValue::from_static("application/com.github.proto-openapi.spec.v2.v1.0+protobuf");
 
-/// Works off the runtime's workers, one request at a time: those that wait take no thread. The turn goes with the work,
-/// which outlasts a request that is given up.
+/// Runs `work` on a blocking thread, one request at a time. Waiting requests hold no thread. The lock moves into the blocking
+/// task, because that task outlives a cancelled request.
 async fn in_turn<T: Send + 'static>(
     server: &Arc<Server>,
     turn: &Turn,
@@ -44,7 +44,7 @@ fn title(server: &Server) -> (&str, &str) {
     ("Evenkeel", server.version.git_version.as_str())
 }
 
-/// Which OpenAPI documents there are. The reference server sends this as plain text.
+/// Serves the index of OpenAPI v3 documents. kube-apiserver sends it as plain text.
 pub(super) async fn index(server: &Arc<Server>) -> Result<Response<Body>, Failure> {
     let make = |server: &Server| server.openapi.index(&server.registry.table());
     let body = in_turn(server, &server.openapi.v3_turn, make).await?;
@@ -53,8 +53,8 @@ pub(super) async fn index(server: &Arc<Server>) -> Result<Response<Body>, Failur
     Ok(response)
 }
 
-/// An OpenAPI document. With the right hash in the query it may be kept for good; with a wrong one the client is sent
-/// to the right one.
+/// Serves an OpenAPI v3 document. With the current hash in the query, the response is cacheable forever. A stale hash is
+/// redirected to the current one.
 pub(super) async fn document(
     server: &Arc<Server>,
     parts: &Parts,
@@ -105,7 +105,7 @@ pub(super) async fn document(
     Ok(response)
 }
 
-/// The document in v2, as a message or as JSON.
+/// Serves the OpenAPI v2 document as protobuf or JSON.
 pub(super) async fn whole(server: &Arc<Server>, parts: &Parts) -> Result<Response<Body>, Failure> {
     let protobuf = header_text(&parts.headers, &header::ACCEPT)
         .split(',')
@@ -125,7 +125,7 @@ pub(super) async fn whole(server: &Arc<Server>, parts: &Parts) -> Result<Respons
     Ok(response)
 }
 
-/// Sends a document, compressed if the client takes that, or nothing if it has it already.
+/// Sends a document, with gzip if the client accepts it. Sends 304 if the client's ETag matches.
 fn send(
     server: &Arc<Server>,
     parts: &Parts,

@@ -1,4 +1,4 @@
-//! The other side of a connection.
+//! The client of a connection, and its cached authentication result.
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
@@ -7,28 +7,28 @@ use tokio::time::Instant;
 
 use crate::auth::UserInfo;
 
-/// What is known of the other side of a connection.
+/// The client of a connection.
 #[derive(Default)]
 pub(crate) struct Peer {
     /// The client certificate in DER.
     pub certificate: Option<Vec<u8>>,
-    /// Where the connection comes from. A header that says otherwise is not believed: TLS ends here.
+    /// The source address. Forwarding headers are ignored, because this server terminates TLS itself.
     pub address: Option<IpAddr>,
     user: Mutex<Option<Known>>,
-    /// A part of this process, and who it is.
+    /// The identity of an in-process client, which needs no authentication.
     inside: Option<Arc<UserInfo>>,
 }
 
-/// Who a certificate says it is.
+/// The cached result of authenticating the connection.
 struct Known {
     user: Arc<UserInfo>,
     asked: Instant,
-    /// That of the authenticators then.
+    /// The generation of the authenticators at that time.
     edition: u64,
 }
 
-/// How long it is not asked again who a certificate says it is: the certificate of a connection does not change, but
-/// it runs out. What the authenticators take back is taken back at once.
+/// How long an authentication result is cached. A connection's certificate cannot change, but it can expire. A revocation takes
+/// effect at once, because it changes the generation of the authenticators.
 const REMEMBERED: Duration = Duration::from_mins(1);
 
 impl Peer {
@@ -41,7 +41,7 @@ impl Peer {
         }
     }
 
-    /// A part of this process.
+    /// Returns the peer of an in-process client.
     pub fn inside(user: Arc<UserInfo>) -> Self {
         Self {
             inside: Some(user),
@@ -49,7 +49,7 @@ impl Peer {
         }
     }
 
-    /// Who it was when it was last asked, if that is not long ago and of this edition of the authenticators.
+    /// Returns the cached user, unless the entry has expired or belongs to another generation of the authenticators.
     pub fn known(&self, edition: u64) -> Option<Arc<UserInfo>> {
         if self.inside.is_some() {
             return self.inside.clone();
@@ -61,7 +61,7 @@ impl Peer {
             .map(|known| Arc::clone(&known.user))
     }
 
-    /// Remembers who it is. The edition is that from before it was asked.
+    /// Caches the user. `generation` must have been read before authenticating.
     pub fn know(&self, user: &Arc<UserInfo>, edition: u64) {
         *self.user.lock() = Some(Known {
             user: Arc::clone(user),

@@ -1,10 +1,10 @@
-//! Places among the requests that are being handled: lanes by whose traffic it is, so that none starves another.
+//! Priority levels, a simple form of API Priority and Fairness: each has its own seats, so that none can starve another.
 //!
-//! A request that finds its lane full waits for a place, its body unread, rather than being refused: a disk that stalls
-//! for a second is no reason to send ten thousand agents away.
+//! If its level is full, a request queues for a seat with its body unread instead of being rejected. A disk that stalls for a
+//! second is no reason to reject ten thousand agents.
 //!
-//! Those that are being handled take turns at the processor. Otherwise a thousand that are ready at once stand before all
-//! else that the process does, at each of its steps: the monitor comes late, and an administrator gets no answer.
+//! In-flight requests also share a few CPU slots. Otherwise, a thousand runnable requests would be ahead of every other task at
+//! each of its await points: the cluster health monitor would run late, and an administrator would get no response.
 
 use std::{
     future::poll_fn, num::NonZeroUsize, pin::Pin, sync::Arc, task::Poll,
@@ -25,27 +25,27 @@ use crate::{
     status::Failure,
 };
 
-/// Whose traffic a request is.
+/// The priority level of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lane {
-    /// What must get through for the fleet to be known alive.
+    /// Heartbeats, which must get through for clusters to stay Ready.
     Heartbeats,
-    /// The rest of what agents do.
+    /// All other requests of agents.
     Agents,
-    /// Everybody else.
+    /// The requests of all other clients.
     Others,
 }
 
 impl Lane {
     const ALL: [Self; 3] = [Self::Heartbeats, Self::Agents, Self::Others];
 
-    /// Turns that it has at a time, for each processor.
+    /// Returns the number of CPU slots that the level has for each processor.
     fn turns(self) -> usize {
         match self {
-            // Lanes that are behind go on in the ratio of their turns. Heartbeats cost little, and have to keep up when the rest
-            // does not.
+            // Backlogged levels progress in the ratio of their slots. Heartbeats are cheap, and must keep up even if other
+            // requests do not.
             Self::Heartbeats => 64,
-            // One that is taken, and one that is ready when it ends.
+            // One request runs, and one is ready to run next.
             Self::Agents | Self::Others => 2,
         }
     }
@@ -59,10 +59,10 @@ impl Lane {
     }
 }
 
-/// Says in which lane a request goes.
+/// A function that assigns a request to a priority level.
 pub type LaneOf = Arc<dyn Fn(&UserInfo, &Attributes) -> Lane + Send + Sync>;
 
-/// The places of every lane.
+/// The seats, queues and CPU slots of all priority levels.
 pub(super) struct Lanes {
     lanes: [Places; Lane::ALL.len()],
 }
@@ -90,10 +90,10 @@ impl Lanes {
         }
     }
 
-    /// A place in a lane, waited for when all are taken.
+    /// Acquires a seat in a priority level, queueing if all seats are taken.
     ///
     /// # Errors
-    /// 429: too many wait already, or it took too long.
+    /// Fails with 429 if the queue is full or the wait times out.
     pub async fn enter<'a>(
         &'a self,
         lane: Lane,
@@ -120,7 +120,7 @@ impl Lanes {
             };
             metrics.refused_requests.get_or_create(&refusal).inc();
             return Err(Failure::busy(
-                "too many requests are being handled, please try again later",
+                "too many requests are in flight, please try again later",
             ));
         };
         metrics.in_flight.get_or_create(&labels).inc();
@@ -131,10 +131,10 @@ impl Lanes {
         })
     }
 
-    /// Does what is to be done for a request. Until it waits for something for the first time, which is when nearly all
-    /// of it is done, it has a turn of its lane.
+    /// Runs `work`, holding a CPU slot of the priority level for its first poll. That poll does nearly all of a request's
+    /// computation.
     pub async fn take_turn<F: Future>(&self, lane: Lane, mut work: Pin<&mut F>) -> F::Output {
-        // It is never closed.
+        // The semaphore is never closed.
         let turn = self.lanes[lane as usize].turns.acquire().await;
         queue_up().await;
         let begun = poll_fn(|context| Poll::Ready(work.as_mut().poll(context))).await;
@@ -146,8 +146,8 @@ impl Lanes {
     }
 }
 
-/// Back to the end of what is ready. Whoever is looked at meanwhile finds no turn left and waits for one, which costs nothing;
-/// without this a turn would be over before anybody else could ask for it.
+/// Yields to the back of the run queue. Requests that are polled meanwhile find no free CPU slot and wait, which costs nothing.
+/// Without the yield, a slot would be released before any other request could compete for it.
 async fn queue_up() {
     let mut is_last = false;
     poll_fn(|context| {
@@ -160,7 +160,7 @@ async fn queue_up() {
     .await;
 }
 
-/// A place among the requests that are being handled.
+/// The seat of an in-flight request, which is released on drop.
 pub(super) struct Place<'a> {
     labels: LaneLabels,
     metrics: &'a Metrics,
@@ -235,7 +235,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn under_overload_the_work_that_is_done_is_still_waited_for() {
         const PATIENCE: Duration = Duration::from_secs(15);
-        // What one takes among a thousand that share the processors. Ten places make 100 in a minute, and 300 come.
+        // The duration of a request when a thousand share the processors. Ten seats serve 100 a minute, and 300 arrive.
         const WORK: Duration = Duration::from_secs(6);
         let (lanes, metrics) = &lanes(10, 1000);
         let requests = (0..300).map(async |count| {
@@ -246,14 +246,14 @@ mod tests {
                 Some(())
             })
             .await
-            .expect("an answer")
+            .expect("a response before the client's timeout")
         });
         let answers = futures::future::join_all(requests).await;
         assert!(answers.iter().flatten().count() >= 100);
     }
 
-    /// Somebody else's request takes steps, each when another task has done its part. While agents' requests were all ready
-    /// at once, every step came after every one of them.
+    /// An administrator's request takes several steps, each of which waits for another task. A step must not have to wait for
+    /// all runnable requests of agents.
     #[tokio::test]
     async fn an_administrator_gets_an_answer_from_a_server_without_time() {
         const AGENTS: usize = 2_000;
@@ -288,7 +288,7 @@ mod tests {
             assert_eq!(answered.recv().await, Some(step));
         }
         let between = done.load(Ordering::Relaxed) - first;
-        assert!(between < AGENTS, "{between} were first");
+        assert!(between < AGENTS, "{between} agent requests ran first");
         drop(ask);
         tasks.close();
         tasks.wait().await;
@@ -316,7 +316,7 @@ mod tests {
         heartbeats.close();
         heartbeats.wait().await;
         let first = written.load(Ordering::Relaxed);
-        assert!(first < agents / 10, "{first} of {agents} writes were first");
+        assert!(first < agents / 10, "{first} of {agents} writes ran first");
     }
 
     #[tokio::test(start_paused = true)]
@@ -329,7 +329,7 @@ mod tests {
                 let mut work = pin!(std::future::pending::<()>());
                 lanes.take_turn(Lane::Agents, work.as_mut()).await;
             });
-            // It queues up, then begins.
+            // The first poll yields, and the second starts the work.
             for _ in 0..2 {
                 assert!(futures::poll!(work.as_mut()).is_pending());
             }

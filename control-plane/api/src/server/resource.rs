@@ -1,4 +1,4 @@
-//! Requests to resources: which verb, with which options, and the answer in the form that was asked for.
+//! Resource requests: parses the options, dispatches to the verb, and renders the response in the negotiated format.
 
 use std::{
     pin::{Pin, pin},
@@ -44,7 +44,7 @@ use crate::{
     status::Failure,
 };
 
-/// Whether a group is one of the reference server's own: its texts for what is not there differ.
+/// Returns whether a group has built-in kinds. kube-apiserver sends different 404 responses for such groups.
 pub(super) fn is_builtin(table: &Table, group: &str) -> bool {
     table
         .kinds
@@ -52,7 +52,7 @@ pub(super) fn is_builtin(table: &Table, group: &str) -> bool {
         .any(|kind| kind.builtin && kind.group == group)
 }
 
-/// Answers a request that was authorized.
+/// Handles an authorized resource request.
 pub(super) async fn answer<B>(
     server: &Arc<Server>,
     parts: &Parts,
@@ -156,7 +156,7 @@ where
     .map_err(|failure| failure.with_warnings(deprecation.map(|text| text.as_ref().to_owned())))
 }
 
-/// Who writes, when the request's options do not say: the program in User-Agent.
+/// Returns the default field manager: the program name in the User-Agent.
 fn manager(headers: &HeaderMap) -> String {
     match handle::header_text(headers, &header::USER_AGENT)
         .split('/')
@@ -190,7 +190,7 @@ impl Request<'_> {
             .as_deref()
             .and_then(|name| self.call.kind.subresource(name))
             .map(|subresource| &subresource.kind);
-        // A namespaced collection without a namespace is for looking only.
+        // A namespaced collection is read-only across all namespaces.
         let everywhere = self.call.is_namespaced() && self.call.namespace.is_none();
         let stored = matches!(self.call.kind.storage, Storage::Stored);
         let derived = virtual_read::derivation(&self.call.kind);
@@ -202,8 +202,8 @@ impl Request<'_> {
         if let Some(SubresourceKind::Elsewhere(part)) = part {
             return self.elsewhere(part, verb);
         }
-        // The routes of the reference server's own kinds tell apart what is named and what is not; for others the
-        // request itself is looked at.
+        // For built-in kinds, kube-apiserver has separate routes for paths with and without a name. For custom resources, one
+        // handler inspects the request, which gives different errors.
         let custom = !self.call.kind.builtin && part.is_none() && !everywhere;
         match verb {
             "get" if reads && !action && !put_only => self.get().await,
@@ -243,7 +243,7 @@ impl Request<'_> {
         }
     }
 
-    /// Says why the machine that would answer does not, or gives the empty answer of an object that runs nowhere yet.
+    /// Handles a subresource that needs a kubelet: returns an error, or an empty response for an object that is not scheduled.
     fn elsewhere(&self, part: &Elsewhere, verb: &str) -> Result<Response<Body>, Failure> {
         if !part.verbs.contains(&verb) {
             return Err(Failure::method_not_allowed());
@@ -272,7 +272,7 @@ impl Request<'_> {
         Ok(bytes)
     }
 
-    /// What a read shows that does not say how old it may be: everything that was acknowledged before, by any replica.
+    /// For a read without a resourceVersion or continue token, waits for all writes that any replica has acknowledged.
     async fn newest(&self) -> Result<(), Failure> {
         if self.query.text("resourceVersion").is_empty() && self.query.text("continue").is_empty() {
             self.catch_up().await?;
@@ -285,7 +285,7 @@ impl Request<'_> {
         caught_up.map_err(write::not_committed)
     }
 
-    /// Makes a write. A refusal may rest on what this replica has not been told yet: it counts when nothing is missing.
+    /// Runs a write. A rejection may be due to this replica's stale cache, so it catches up and retries once if it was behind.
     async fn surely<F>(&self, write: impl Fn() -> F) -> Result<Response<Body>, Failure>
     where
         F: Future<Output = Result<Response<Body>, Failure>>,
@@ -306,7 +306,7 @@ impl Request<'_> {
         self.in_turn(pin!(write())).await
     }
 
-    /// See [`Lanes::take_turn`](super::lanes::Lanes::take_turn).
+    /// Runs `work` with a CPU slot of the request's priority level.
     async fn in_turn<F: Future>(&self, work: Pin<&mut F>) -> F::Output {
         self.server.lanes.take_turn(self.lane, work).await
     }
@@ -419,7 +419,7 @@ impl Request<'_> {
         Ok(self.respond(StatusCode::OK, rendered, &warnings))
     }
 
-    /// Answers something that is computed and not stored, or does what is asked.
+    /// Handles a POST to a review or an action, which stores nothing itself.
     async fn review(&self, bytes: &Bytes) -> Result<Response<Body>, Failure> {
         let options = WriteOptions::parse(self.query, "CreateOptions", None)?;
         let context = self.call.context(options.dry_run);
@@ -461,7 +461,7 @@ impl Request<'_> {
         scale::shown_as(&self.call.kind, part.map(|part| &part.kind))
     }
 
-    /// The answer to a write, which the audit log may have too.
+    /// Renders the response to a write, and records it for the audit log.
     fn write(&self, answer: &Answer) -> Result<Response<Body>, Failure> {
         let rendered = render::answer(answer, self.shown_as(), self.view, self.call.now)?;
         if let (Some(record), Rendered::Whole(bytes)) = (self.record, &rendered) {

@@ -21,22 +21,22 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{Server, body::Body, handle::handle, limits::Limits, peer::Peer};
 
-/// How long the listener rests when the process has no file descriptor left.
+/// The backoff after a failed accept, for example when the process has run out of file descriptors.
 const REST: Duration = Duration::from_millis(50);
-/// The flow-control windows of HTTP/2: a client may send this much of a body before it is read. Small, for they bound
-/// what ten thousand connections can make the server hold; a status of 7 kB fits well.
+/// The HTTP/2 flow-control windows: how much of a body a client may send before it is read. They are small because they bound
+/// the memory that ten thousand connections can occupy. A typical status of 7 kB fits easily.
 const STREAM_WINDOW: u32 = 64 * 1024;
 const CONNECTION_WINDOW: u32 = 256 * 1024;
-/// How much of an answer is held for a client that is slow to take it, per stream.
+/// The number of response bytes that are buffered for a slow client, per stream.
 const SEND_BUFFER: usize = 64 * 1024;
 
 impl Server {
-    /// Serves until `shutdown`: then no connection is accepted, watches end, and what is being handled may finish
-    /// within the drain timeout. Without `tls` it speaks plain HTTP; the configuration of `tls` may change while it
-    /// serves, and new connections get the new one.
+    /// Serves until `shutdown`. It then stops accepting connections, ends watches, and lets in-flight requests finish within the
+    /// drain timeout. Without `tls` it serves plain HTTP. The TLS configuration may change at run time, and applies to new
+    /// connections.
     ///
     /// # Errors
-    /// The listener failed for good.
+    /// Returns an error if the listener fails permanently.
     pub async fn serve(
         self: Arc<Self>,
         listener: TcpListener,
@@ -56,7 +56,7 @@ impl Server {
                 Ok(accepted) => accepted,
                 Err(error) if is_fatal(&error) => break Err(error),
                 Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection");
+                    tracing::warn!(%error, "failed to accept a connection");
                     tokio::time::sleep(REST).await;
                     continue;
                 }
@@ -86,7 +86,7 @@ impl Server {
         {
             tracing::warn!(
                 left = connections.len(),
-                "connections cut at the end of the drain"
+                "drain timed out, closing the remaining connections"
             );
             killed.cancel();
             connections.wait().await;
@@ -95,7 +95,7 @@ impl Server {
     }
 }
 
-/// Running out of descriptors or memory passes; a listener that is none does not.
+/// Returns whether an accept error means that the listener is unusable. A lack of file descriptors or memory is temporary.
 fn is_fatal(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -103,7 +103,7 @@ fn is_fatal(error: &io::Error) -> bool {
     )
 }
 
-/// An answer in the making, boxed: a connection holds one for each of its open streams.
+/// The future of a response. It is boxed, because a connection holds one for each open stream.
 type Answer = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
 
 struct Connection {
@@ -122,8 +122,8 @@ impl Drop for Connection {
 }
 
 impl Connection {
-    /// Goes on as a task of its own. The handshake and what follows are two: a task keeps room for the largest state
-    /// that it ever has, and most of a connection's life is not a handshake.
+    /// Runs the next phase of the connection as its own task. The handshake and the serving are separate tasks, because a task
+    /// keeps the memory for its largest state, and the handshake is only a short part of a connection's life.
     fn spawn<F>(self, life: impl FnOnce(Self) -> F)
     where
         F: Future<Output = Result<(), String>> + Send + 'static,
@@ -132,7 +132,7 @@ impl Connection {
         let life = life(self);
         tasks.spawn(async move {
             if let Some(Err(error)) = killed.run_until_cancelled_owned(life).await {
-                tracing::debug!(%address, %error, "connection ended");
+                tracing::debug!(%address, %error, "connection failed");
             }
         });
     }
@@ -153,8 +153,8 @@ impl Connection {
             failed => {
                 self.server.metrics.failed_handshakes.inc();
                 return Err(match failed {
-                    Ok(Err(error)) => format!("TLS handshake: {error}"),
-                    _ => "TLS handshake took too long".into(),
+                    Ok(Err(error)) => format!("TLS handshake failed: {error}"),
+                    _ => "TLS handshake timed out".into(),
                 });
             }
         };
@@ -173,12 +173,12 @@ impl Connection {
         Ok(())
     }
 
-    /// Without TLS there is no ALPN: an HTTP/2 client begins with `PRI`, which no HTTP/1.1 method does.
+    /// Serves a connection without TLS, and so without ALPN. An HTTP/2 client starts with `PRI`, which no HTTP/1.1 method does.
     async fn plain(self, stream: TcpStream) -> Result<(), String> {
         let mut head = [0; 3];
         let seen = timeout(self.server.limits.header_timeout, stream.peek(&mut head))
             .await
-            .map_err(|_| "no request came".to_owned())?
+            .map_err(|_| "timed out waiting for a request".to_owned())?
             .map_err(|error| error.to_string())?;
         let peer = Arc::new(Peer::new(None, self.address.ip()));
         if &head[..seen] == b"PRI" {
@@ -189,14 +189,14 @@ impl Connection {
         Ok(())
     }
 
-    /// Waits until what is being handled is done, for as long as it may take.
+    /// Waits for in-flight requests to finish, up to the drain timeout.
     async fn drained<E: ToString>(
         &self,
         connection: impl Future<Output = Result<(), E>>,
     ) -> Result<(), String> {
         match timeout(self.server.limits.drain_timeout, connection).await {
             Ok(ended) => ended.map_err(|error| error.to_string()),
-            Err(_) => Err("cut at the end of the drain".into()),
+            Err(_) => Err("drain timed out".into()),
         }
     }
 
@@ -208,8 +208,8 @@ impl Connection {
         }
     }
 
-    /// The connection lies in a box of its own and is made before the future that drives it: a future keeps room for
-    /// each place that a value passes through, and a connection is large.
+    /// Serves HTTP/2. The connection is large, so it is created and boxed outside the future that drives it: a future reserves
+    /// space for every variable that a value moves through.
     fn http2<S>(
         self,
         stream: S,
@@ -282,7 +282,7 @@ mod tests {
         size_of::<F>()
     }
 
-    /// Ten thousand connections each hold such a future; once it held five copies of what it drives, 17 kB.
+    /// Each of ten thousand connections holds such a future. With inline copies of the connection it would take 17 kB.
     #[test]
     fn the_future_of_a_connection_holds_no_copies_of_it() {
         assert!(size(Connection::http2) < 512);

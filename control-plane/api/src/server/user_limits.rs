@@ -1,8 +1,8 @@
-//! What one identity may take of the server, so that a client in a tight loop leaves room for all others.
+//! Per-user concurrency and rate limits, so that one client in a tight loop cannot starve the others.
 //!
-//! Each has a number of requests at a time, and a number a second of which it may be some seconds ahead. Heartbeats are
-//! counted apart from everything else: an agent that is refused the rest still says that it is alive. Members of
-//! `system:masters` are exempt, as in Kubernetes: an operator gets in whatever goes on.
+//! The rate limit allows a burst of a few seconds. Heartbeats are counted separately from a user's other requests, so that a
+//! throttled agent can still renew its lease. Members of `system:masters` are exempt, as in Kubernetes, so that an operator
+//! always has access.
 
 use std::{
     collections::{HashMap, hash_map::RandomState},
@@ -24,22 +24,22 @@ use crate::{
     status::Failure,
 };
 
-/// How far ahead of its rate an identity may be: what it sends after a pause, all at once.
+/// The burst allowance: after a pause, a user may send this duration's worth of requests at once.
 const AHEAD: Duration = Duration::from_secs(4);
-/// Identities that are remembered, 24 bytes each; further ones share what one may take.
+/// The maximum number of tracked users, at 24 bytes each. Further users share the limits of one entry.
 const MOST: usize = 1 << 17;
-/// The table is looked through for those that need not be remembered when it has grown to this, or twice what was left.
+/// Idle entries are swept when the table has grown to this size, or to twice its size after the last sweep if that is more.
 const LEAST: usize = 1 << 10;
-/// Between two looks through a full table.
+/// The minimum interval between sweeps of a full table.
 const REST: Duration = Duration::from_secs(1);
-/// The entry that those share who find the table full.
+/// The key of the entry that new users share while the table is full.
 const CROWD: u64 = 0;
 
-/// See the [module](self).
+/// The limiter of per-user concurrency and request rate.
 pub(super) struct Shares {
     hasher: RandomState,
     max_in_flight: Option<u32>,
-    /// Between two requests at the rate that one may keep up.
+    /// The interval between two requests at the sustained rate.
     interval: Option<Duration>,
     table: Mutex<Table>,
 }
@@ -52,7 +52,7 @@ struct Table {
 
 struct Taken {
     in_flight: u32,
-    /// When it would be back at its rate, if it sent nothing more.
+    /// The time at which the user's burst allowance is fully restored if it sends nothing more.
     even_at: Instant,
 }
 
@@ -72,10 +72,10 @@ impl Shares {
         }
     }
 
-    /// Counts a request until the answer is dropped. `address` is whose who has no name.
+    /// Counts a request until the returned permit is dropped. Anonymous clients are identified by `address`.
     ///
     /// # Errors
-    /// 429: it has taken what it may, and when to come back.
+    /// Fails with 429 and a Retry-After if the user has exceeded a limit.
     pub fn take<'a>(
         &'a self,
         user: &UserInfo,
@@ -86,8 +86,8 @@ impl Shares {
         let is_free = self.max_in_flight.is_none() && self.interval.is_none();
         let is_anonymous = matches!(user.name.as_str(), "" | ANONYMOUS);
         let heartbeats = lane == Lane::Heartbeats;
-        // Without an address it comes from this very process. Nobody's heartbeats are the probes of whoever runs this one: it
-        // must not be restarted because somebody else asks too much behind the same address.
+        // A request without an address comes from this process. Anonymous requests at heartbeat priority are health probes: the
+        // process must not be restarted because another client behind the same address sends too many requests.
         let is_exempt = is_anonymous && (heartbeats || address.is_none());
         if is_free || is_exempt || user.is_in(MASTERS) {
             return Ok(None);
@@ -111,7 +111,7 @@ impl Shares {
             .refused_requests
             .get_or_create(&RefusalLabels { lane, reason })
             .inc();
-        // Whole seconds, and one at least: clients send what comes back earlier at once.
+        // Retry-After is in whole seconds and at least 1, because clients retry at once if it is 0.
         let seconds = u32::try_from(wait.as_secs() + 1).unwrap_or(u32::MAX);
         Err(Failure::busy_for(
             "you have sent too many requests, please try again later",
@@ -122,7 +122,7 @@ impl Shares {
 
 enum Refused {
     Concurrency,
-    /// For how long.
+    /// The rate limit is exceeded. The value is the time until the next request is allowed.
     Rate(Duration),
 }
 
@@ -155,7 +155,7 @@ impl Table {
         Ok(key)
     }
 
-    /// Whether one more may be remembered. Forgets those who have taken nothing for a while.
+    /// Returns whether the table can track another user, after sweeping idle entries if a sweep is due.
     fn has_room(&mut self, now: Instant) -> bool {
         let is_full = self.taken.len() >= MOST;
         let looks = self.taken.len() >= self.look_at
@@ -171,7 +171,7 @@ impl Table {
     }
 }
 
-/// Of an IPv6 address the network: whoever has one of those has them all.
+/// Returns the rate-limit key of an address. For IPv6 it is the /64 prefix, because one client controls that whole network.
 fn network(address: IpAddr) -> u64 {
     match address.to_canonical() {
         IpAddr::V4(address) => u64::from(address.to_bits()),
@@ -179,7 +179,7 @@ fn network(address: IpAddr) -> u64 {
     }
 }
 
-/// A request that counts.
+/// The permit of a request that counts against its user's concurrency limit until it is dropped.
 pub(super) struct Share<'a> {
     shares: &'a Shares,
     key: u64,
@@ -262,7 +262,7 @@ mod tests {
         tokio::time::advance(Duration::from_secs(1)).await;
         let later = (0..100).filter(|_| bench.take(&alice, Lane::Others).is_ok());
         assert_eq!(later.count(), 10);
-        // Whoever comes back when told gets in.
+        // A client that honours Retry-After is admitted.
         tokio::time::advance(Duration::from_secs(1)).await;
         assert!(bench.take(&alice, Lane::Others).is_ok());
     }
@@ -297,7 +297,7 @@ mod tests {
         let remembered = bench.shares.table.lock().taken.len();
         assert!(remembered <= LEAST, "{remembered}");
 
-        // Nobody can be forgotten: the last ones share.
+        // No entry is idle, so the last users share the overflow entry.
         let held: Vec<_> = (0..MOST + 10)
             .map(|number| bench.take(&user(&format!("v{number}")), Lane::Others))
             .collect();

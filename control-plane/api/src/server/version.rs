@@ -1,41 +1,41 @@
-//! `/version`.
+//! The `/version` endpoint.
 
 use serde::{Deserialize, Serialize};
 
-/// What `/version` says: which Kubernetes API this server is like, and which build it is.
+/// The response of `/version`: the Kubernetes API version that this server implements, and its build.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct VersionInfo {
-    /// Of the Kubernetes API that is spoken.
+    /// The major version of the implemented Kubernetes API.
     pub major: String,
-    /// Of the Kubernetes API that is spoken.
+    /// The minor version of the implemented Kubernetes API.
     pub minor: String,
-    /// The same, as a server that emulates nothing has it.
+    /// The emulated major version, which equals `major`.
     pub emulation_major: String,
-    /// The same, as a server that emulates nothing has it.
+    /// The emulated minor version, which equals `minor`.
     pub emulation_minor: String,
-    /// The oldest that is compatible.
+    /// The major part of the oldest compatible version.
     pub min_compatibility_major: String,
-    /// The oldest that is compatible.
+    /// The minor part of the oldest compatible version.
     pub min_compatibility_minor: String,
-    /// The version that clients compare, with this program's behind a `+`.
+    /// The version that clients compare, with Evenkeel's own version after a `+`.
     pub git_version: String,
-    /// Of the build; empty when it is not known.
+    /// The commit of the build, or `unknown`.
     pub git_commit: String,
-    /// Of the build; empty when it is not known.
+    /// The state of the build's source tree, such as `clean`.
     pub git_tree_state: String,
-    /// Of the build; empty when it is not known.
+    /// The date of the build, or `unknown`.
     pub build_date: String,
-    /// Where clients look for a Go version: the language of this program.
+    /// The Go version that clients expect. It is `none`, because this program is not written in Go.
     pub go_version: String,
-    /// What built it.
+    /// The compiler that built the program.
     pub compiler: String,
     /// Operating system and architecture.
     pub platform: String,
 }
 
 impl VersionInfo {
-    /// A build of this project, `build` its own version (`0.1.0`).
+    /// Returns the version information for the Evenkeel version `build`, such as `0.1.0`.
     pub fn of(build: &str) -> Self {
         Self {
             git_version: format!("v1.36.0+evenkeel-{build}"),
@@ -46,7 +46,7 @@ impl VersionInfo {
 
 impl Default for VersionInfo {
     fn default() -> Self {
-        // Go's words for the machine, which clients compare.
+        // Clients compare against Go's architecture names.
         let architecture = match std::env::consts::ARCH {
             "x86_64" => "amd64",
             "aarch64" => "arm64",

@@ -1,4 +1,4 @@
-//! Create.
+//! The create verb.
 
 use evenkeel_store::{Change, CommitError, Precondition};
 use http::StatusCode;
@@ -13,10 +13,10 @@ use crate::{
     status::Failure,
 };
 
-/// How many generated names are tried.
+/// The maximum number of names that are tried for `generateName`.
 const GENERATED: usize = 8;
 
-/// Creates an object from a body that names the right kind.
+/// Creates an object from a body whose kind has been checked.
 pub(crate) async fn create(
     server: &Server,
     call: &Call,
@@ -48,7 +48,7 @@ pub(crate) async fn create(
     }
 }
 
-/// Creates an object under a name that begins as it wants.
+/// Creates an object with a name from its `generateName`, retrying if that name is taken.
 async fn under_new_name(
     server: &Server,
     call: &Call,
@@ -67,7 +67,7 @@ async fn under_new_name(
     unreachable!("the last attempt returns")
 }
 
-/// Creates an object that has its name. `tracked`: its managedFields are already right, for it comes out of an apply.
+/// Creates a named object. `tracked` means that server-side apply has already set its managedFields.
 pub(crate) async fn insert(
     server: &Server,
     call: &Call,
@@ -104,7 +104,7 @@ pub(crate) async fn insert(
     ] {
         meta::remove(&mut object, field);
     }
-    // Ownership is of what the client sent and defaults made of it, not of what the server sets from here on.
+    // The manager owns the fields that it sent and their defaults, but not those that the server sets below.
     if !tracked {
         meta::drop_empty(&mut object);
         managed::track(call, options, None, &mut object);
@@ -148,7 +148,7 @@ pub(crate) async fn insert(
     }
 }
 
-/// Whether the user may create what a request would change but is not there.
+/// Authorizes the create that an update or apply of a missing object implies.
 pub(crate) fn may_create(server: &Server, call: &Call) -> Result<(), Failure> {
     if !call.restricted {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Delete, and delete of a collection.
+//! The delete and deletecollection verbs.
 
 use std::sync::Arc;
 
@@ -26,10 +26,10 @@ use crate::{
 
 /// The finalizer that makes an owner wait for its dependents.
 pub(crate) const FOREGROUND: &str = "foregroundDeletion";
-/// The finalizer that makes the dependents of an owner stay.
+/// The finalizer that orphans the dependents of an owner.
 pub(crate) const ORPHAN: &str = "orphan";
 
-/// What becomes of dependents.
+/// The propagation policy of a deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Propagation {
     Background,
@@ -42,14 +42,14 @@ pub(crate) enum Propagation {
 pub(crate) struct DeleteOptions {
     pub dry_run: bool,
     pub propagation: Option<Propagation>,
-    /// The object must have this uid.
+    /// The precondition on the object's UID.
     pub uid: Option<String>,
-    /// The object must stand at this resourceVersion.
+    /// The precondition on the object's resourceVersion.
     pub resource_version: Option<String>,
 }
 
 impl DeleteOptions {
-    /// Reads the options of the body, or of the query when there is no body.
+    /// Parses the options from the body, or from the query if there is no body.
     pub fn parse(query: &Query, media: Media, text: &[u8]) -> Result<Self, Failure> {
         if text.is_empty() {
             return Self::from_query(query);
@@ -62,7 +62,7 @@ impl DeleteOptions {
         }
         .map_err(Failure::bad_request)?;
         let mut options = Self::from_value(&mut value)?;
-        // Of the query that much is read, and no more.
+        // If there is a body, `dryRun` is the only query parameter that applies.
         options.dry_run |= query.all("dryRun").any(|value| value == "All");
         Ok(options)
     }
@@ -162,7 +162,7 @@ impl DeleteOptions {
     }
 }
 
-/// Deletes an object, or marks it when something holds it.
+/// Deletes an object, or sets its deletionTimestamp if it has finalizers.
 pub(crate) async fn delete(
     server: &Server,
     call: &Call,
@@ -180,7 +180,7 @@ pub(crate) async fn delete(
     Err(call.modified(&call.name))
 }
 
-/// One attempt; `None` when somebody else was first.
+/// Makes one attempt to delete an object. Returns `None` on a write conflict.
 async fn attempt(
     server: &Server,
     call: &Call,
@@ -286,13 +286,13 @@ fn preconditions(call: &Call, options: &DeleteOptions, old: &Value) -> Result<()
         ));
     }
     match why {
-        // The reference server names the Kind here, not the plural.
+        // kube-apiserver names the Kind here, not the plural.
         Some(why) => Err(Failure::conflict(kind.group, kind.kind, &call.name, &why)),
         None => Ok(()),
     }
 }
 
-/// The finalizers of an object that is to be deleted.
+/// Returns an object's finalizers, adjusted for the propagation policy.
 fn finalizers(old: &Value, propagation: Option<Propagation>) -> Vec<Value> {
     let mut finalizers = meta::finalizers(old);
     match propagation {
@@ -314,7 +314,7 @@ fn finalizers(old: &Value, propagation: Option<Propagation>) -> Vec<Value> {
     finalizers.into_iter().map(Value::from).collect()
 }
 
-/// The Status of a deletion that is done.
+/// Returns the Status of a completed deletion.
 fn deleted(call: &Call, old: &Value) -> Value {
     let mut details = json!({
         "name": call.name,
@@ -333,7 +333,7 @@ fn deleted(call: &Call, old: &Value) -> Value {
     })
 }
 
-/// Deletes what a list selects, one by one, and gives the list as it was before, with what is to be warned of.
+/// Deletes the selected objects one by one. Returns the list from before the deletions, and the warnings.
 pub(crate) async fn collection(
     server: &Server,
     call: &Call,

@@ -1,12 +1,12 @@
-//! The short way of the two changes that are most of all writes, applies and merge patches: what they cannot touch stays
-//! the text that the store has.
+//! The fast path for the most frequent writes, server-side apply and merge patch. Fields that the write cannot affect remain
+//! raw JSON from the store.
 //!
-//! - The sets of fields in `managedFields`, which are half of a workload, are strings on the way.
-//! - For a write of the status, the kind's [independent fields](crate::kind::Strategy::independent_fields) are taken out
-//!   of both states and put back at the end, unless the patch has something else for them.
+//! - The field sets in `managedFields`, which are half the size of a workload, are kept as strings.
+//! - For a status write, the kind's [independent fields](crate::kind::Strategy::independent_fields) are removed from the old
+//!   and new object and restored at the end, unless the patch has different values for them.
 //!
-//! Nobody outside may see such a state. So a dry run, the write that ends a deletion and whatever is refused go the whole
-//! way of [`update::change`], which has the same outcome in every other case too.
+//! Clients must never see such a partly decoded object. So a dry run, a write to a terminating object and any rejected write
+//! take the slow path, [`update::change`], which gives the same result in all other cases too.
 
 use evenkeel_shared::json::parse::{EACH, Path, parse};
 use serde_json::{Map, Value};
@@ -25,18 +25,18 @@ use crate::{
 
 const OWNED_FIELDS: Path = &["metadata", "managedFields", EACH, "fieldsV1"];
 
-/// Objects and patches of more bytes may come near the [bounds](crate::object::bounds), which are those of the whole.
+/// Larger objects and patches take the slow path: they may approach the size limits, which apply to the whole object.
 const LARGEST: usize = 256 << 10;
 
-/// The fields that a write leaves out.
+/// The fields that the fast path does not decode.
 #[derive(Default)]
 pub(super) struct Aside {
     paths: &'static [Path],
-    /// For each, the text that the request has there.
+    /// For each path, the raw JSON that the request has there.
     sent: Vec<Option<Value>>,
 }
 
-/// Reads a merge patch, without what is at these paths. `None`: it is not one for the short way.
+/// Parses a merge patch and splits off the values at `paths`. Returns `None` if the patch needs the slow path.
 pub(super) fn merge_patch(text: &[u8], paths: &'static [Path]) -> Option<(Value, Aside)> {
     if text.len() > LARGEST {
         return None;
@@ -49,7 +49,7 @@ pub(super) fn merge_patch(text: &[u8], paths: &'static [Path]) -> Option<(Value,
         return None;
     }
     let sent: Vec<_> = paths.iter().map(|path| take(&mut patch, path)).collect();
-    // In a patch a null removes something, also where the stored object has the same text.
+    // A null in a merge patch removes a field, even if the stored object has the same JSON.
     let mut texts = sent.iter().flatten().filter_map(Value::as_str);
     if texts.any(|text| text.contains("null")) {
         return None;
@@ -57,7 +57,7 @@ pub(super) fn merge_patch(text: &[u8], paths: &'static [Path]) -> Option<(Value,
     Some((patch, Aside { paths, sent }))
 }
 
-/// One attempt to change an object. `None`: nothing was written, and it has to go the whole way.
+/// Makes one attempt to update an object. Returns `None` if nothing was written and the slow path is needed.
 pub(super) async fn change(
     server: &Server,
     call: &Call,
@@ -96,7 +96,7 @@ pub(super) async fn change(
     let warnings = update::prepare(server, call, options, part, &mut candidate, &old).ok()?;
     let mut new = candidate.object;
     for (path, text) in taken {
-        // A patch that removes what a field is in touches the field too.
+        // A patch that removes the field's parent affects the field too, and needs the slow path.
         put(&mut new, path, text.clone())?;
         put(&mut old, path, text)?;
     }
@@ -111,7 +111,7 @@ pub(super) async fn change(
     }
 }
 
-/// The fields among which a path ends, and its name there.
+/// Returns the map that contains the last segment of `path`, and that segment.
 fn place(object: &mut Value, path: Path) -> Option<(&mut Map<String, Value>, &'static str)> {
     let (name, above) = path.split_last()?;
     let parent = above.iter().try_fold(object, |at, name| at.get_mut(name))?;

@@ -1,4 +1,4 @@
-//! List, and its paging.
+//! The list verb, with pagination.
 
 use evenkeel_store::{Expired, ListQuery, Listing, Revision, Scope};
 use http::StatusCode;
@@ -15,7 +15,7 @@ use crate::{
     status::Failure,
 };
 
-/// Lists what a call is about.
+/// Returns one page of the objects that a request selects.
 pub(crate) async fn list(
     server: &Server,
     call: &Call,
@@ -46,7 +46,7 @@ pub(crate) async fn list(
     if let Some(at) = at {
         read::reach(server, at).await?;
     }
-    // Any state will do: the reference server answers from memory, as a whole.
+    // With resourceVersion 0, kube-apiserver serves the whole list from its watch cache and ignores the limit.
     let whole = options.continue_.is_empty() && options.resource_version == "0";
     let query = ListQuery {
         after,
@@ -61,13 +61,13 @@ pub(crate) async fn list(
         .map_err(|Expired { .. }| expired(options, query.after.as_deref(), &scope))?;
     let mut page = page(listing, at, &selection, &scope);
     if let Some(derivation) = derivation {
-        // How many are made of what is left is not known.
+        // The number of virtual objects that the remaining sources yield is unknown.
         page.remaining = None;
         for source in std::mem::take(&mut page.objects) {
             let made = virtual_read::objects(derivation, &call.kind, &source, Some(page.revision));
             let selected = made.into_iter().filter(|object| selection.matches(object));
             page.objects.extend(selected);
-            // Making them may take long, and others wait.
+            // Computing virtual objects can be slow, so let other tasks run.
             tokio::task::yield_now().await;
         }
         return Ok(page);
@@ -78,7 +78,7 @@ pub(crate) async fn list(
     Ok(page)
 }
 
-/// The snapshot that a list without a token reads: `None` is the newest state.
+/// Returns the revision of the snapshot for a list without a continue token, or `None` for the latest state.
 async fn start(server: &Server, options: &ListOptions) -> Result<Option<Revision>, Failure> {
     let revision = read::revision(&options.resource_version).map_err(|failure| {
         Failure::bad_request(format!("invalid resource version: {}", failure.message))

@@ -1,4 +1,4 @@
-//! Who owns which field.
+//! Field management: maintains `metadata.managedFields` on writes.
 
 use std::borrow::Cow;
 
@@ -23,16 +23,16 @@ fn manager(call: &Call, options: &WriteOptions) -> Manager {
     }
 }
 
-/// Brings `managedFields` up to date for a write that is no apply.
+/// Updates `managedFields` for a write that is not a server-side apply.
 ///
-/// A renewal by a manager that has an entry already changes what it owns and nothing else, so that all of it stays:
-/// renewals are most of what a fleet writes, and comparing them field by field is most of what one would cost.
+/// A Lease renewal by a manager that already has an entry leaves `managedFields` unchanged. Renewals are most of a fleet's
+/// writes, and a field-by-field comparison would be most of their cost.
 pub(crate) fn track(call: &Call, options: &WriteOptions, old: Option<&Value>, new: &mut Value) {
     let manager = manager(call, options);
     if let Some(old) = old
         && is_known(old, &manager)
     {
-        // What a patch left as it was need not be copied.
+        // Avoid the copy if the request did not change `managedFields`.
         let differs = meta::list(new, "managedFields") != meta::list(old, "managedFields");
         let sent = differs.then(|| {
             let metadata = new.get_mut("metadata").and_then(Value::as_object_mut);
@@ -53,14 +53,14 @@ pub(crate) fn track(call: &Call, options: &WriteOptions, old: Option<&Value>, ne
     patch::track_update(&call.kind.merge_schema(), Some(&old), new, &manager);
 }
 
-/// What an object is before anything is in it: nobody owns what typed objects always have.
+/// Returns the empty object of a kind, with the fields that its Go type always serializes. No manager owns those.
 fn blank(call: &Call) -> Value {
     let mut blank = Value::Object(serde_json::Map::new());
     write::complete(&mut blank, &call.kind);
     blank
 }
 
-/// The same for a write through `/scale`. `path`: the JSON pointer of the replicas.
+/// Updates `managedFields` for a write through `/scale`. `path` is the JSON pointer to the replicas.
 pub(crate) fn track_scale(
     call: &Call,
     options: &WriteOptions,
@@ -81,7 +81,7 @@ fn is_known(old: &Value, manager: &Manager) -> bool {
     })
 }
 
-/// Whether an object that comes out of an apply was given labels by it.
+/// Returns whether the server-side apply that produced `object` set any labels.
 pub(crate) fn has_labels(object: &Value) -> bool {
     let entries = object["metadata"]["managedFields"].as_array();
     entries.into_iter().flatten().any(|entry| {
@@ -91,7 +91,7 @@ pub(crate) fn has_labels(object: &Value) -> bool {
     })
 }
 
-/// Applies a configuration to an object, or makes the object of it. `default`: see [`patch::apply::apply`].
+/// Applies a configuration to `live`, or builds a new object from it. For `default`, see [`patch::apply::apply`].
 pub(crate) fn applied(
     call: &Call,
     options: &WriteOptions,
@@ -106,7 +106,7 @@ pub(crate) fn applied(
         &manager(call, options),
         options.force,
         default,
-        // The versions of built-in kinds have other fields for the same things.
+        // The versions of a built-in kind use different fields for the same data.
         &|version| match &call.kind.conversion {
             Some(conversion) if !call.kind.builtin => conversion.merge_schema(version),
             _ => None,

@@ -1,14 +1,14 @@
-//! What requests to resources do. No HTTP: a verb takes a [`Call`] and gives an [`Answer`], so that the network and the
-//! controllers of this process go the same way.
+//! The verbs of resource requests, independent of HTTP. A verb takes a [`ResourceRequest`] and returns an [`ObjectResponse`], so
+//! network clients and in-process controllers share one code path.
 //!
 //! - [`mod@read`]: get, and waiting for a revision
 //! - [`list`]: list and its paging
 //! - [`select`]: label and field selectors over stored objects
 //! - [`watch`](mod@watch): watch streams
-//! - [`create`], [`update`], [`patch`], [`delete`]: writes; [`write`](mod@write) is what they share
-//! - [`fast_path`]: the short way of applies and merge patches
-//! - [`derive`](mod@derive): objects that are made when they are read; [`virtual_watch`]: their watches
-//! - [`managed`]: who owns which field
+//! - [`create`], [`update`], [`patch`], [`delete`]: writes; [`write`](mod@write) has their common steps
+//! - [`fast_path`]: the fast path for server-side apply and merge patch
+//! - [`virtual_read`], [`virtual_watch`]: reads and watches of virtual resources
+//! - [`managed`]: field management
 //! - [`scale`]: the scale subresource
 
 pub(crate) mod create;
@@ -38,22 +38,22 @@ use crate::{
     status::Failure,
 };
 
-/// One request to a resource, authorized and understood.
+/// A parsed and authorized resource request.
 #[derive(Clone)]
 pub(crate) struct Call {
     pub user: Arc<UserInfo>,
     pub kind: Arc<Kind>,
     pub attributes: Attributes,
     pub namespace: Option<String>,
-    /// Empty for a collection.
+    /// The object's name, which is empty for a collection.
     pub name: String,
     pub subresource: Option<String>,
-    /// Who owns the fields that are written, when the options do not say.
+    /// The field manager to use if the options name none.
     pub manager: String,
     pub now: Timestamp,
-    /// Whether what follows from the request needs rights of its own: not for the controllers of this process.
+    /// Whether the request is from an external client, whose implied actions need authorization. False for loopback clients.
     pub restricted: bool,
-    /// What the write is conditional on, when its maker acts for all processes that share the store.
+    /// The leadership term that fences the write, if it is made by the leader's controllers.
     pub leader: Option<Fence>,
 }
 

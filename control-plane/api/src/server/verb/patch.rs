@@ -1,4 +1,4 @@
-//! Patch: dispatch by media type.
+//! The patch verb: JSON patch, merge patch, strategic merge patch and server-side apply.
 
 use std::cell::Cell;
 
@@ -28,7 +28,7 @@ use crate::{
     status::Failure,
 };
 
-/// Refuses a media type that is no patch of this kind.
+/// Fails with 415 unless the kind supports this patch type.
 pub(crate) fn supports(call: &Call, media: Media) -> Result<(), Failure> {
     match media {
         Media::JsonPatch | Media::MergePatch | Media::ApplyYaml => Ok(()),
@@ -47,13 +47,13 @@ pub(crate) fn supports(call: &Call, media: Media) -> Result<(), Failure> {
     }
 }
 
-/// Stands for what a confidential kind holds.
+/// The placeholder for the content of a confidential kind in error messages.
 const REDACTED: &str = "[redacted]";
 
-/// A patch that was read, and can be applied to any state.
+/// A parsed patch, which can be applied again after a write conflict.
 enum Reading<'a> {
     Json(&'a [u8]),
-    /// The text, and what was read of it until a first state takes it: nearly always there is no second one.
+    /// The raw patch and its parsed form. The first attempt consumes the parsed form; a retry, which is rare, parses again.
     Merge(&'a [u8], Option<Value>),
     Strategic(Value),
 }
@@ -79,7 +79,7 @@ impl<'a> Reading<'a> {
             }
             Self::Strategic(patch) => {
                 let mut object = patch::strategic::apply(type_, old, patch)?;
-                // Its outcome is read as what the object is, whatever the patch calls that.
+                // The result keeps the object's type, whatever the patch sets.
                 for field in ["apiVersion", "kind"] {
                     object[field] = old[field].clone();
                 }
@@ -88,8 +88,8 @@ impl<'a> Reading<'a> {
         })
     }
 
-    /// The failure of a patch whose outcome does not decode. It shows a strategic patch itself, otherwise what came of
-    /// it; of a confidential kind neither, since whoever may patch it may not be one who may read it.
+    /// Returns the error for a patch whose result does not decode. It quotes a strategic merge patch itself, and otherwise the
+    /// result. For a confidential kind it quotes neither, because a user who may patch an object may not be allowed to read it.
     fn refused(&self, kind: &Kind, mismatch: &Mismatch, outcome: &Value) -> Failure {
         let shown = match self {
             Self::Strategic(patch) => patch,
@@ -173,7 +173,7 @@ pub(crate) async fn patch(
     .await
 }
 
-/// A merge patch by the [short way](sparse). `None`: it has to go the whole one.
+/// Tries a merge patch on the [fast path](fast_path). Returns `None` if it needs the slow path.
 async fn merge_sparse(
     server: &Server,
     call: &Call,
@@ -204,7 +204,7 @@ async fn merge_sparse(
     .await
 }
 
-/// Checks that the outcome of a patch still is a scale.
+/// Checks that the result of a patch is still a valid Scale.
 fn fits_scale(
     options: &WriteOptions,
     reading: &Reading<'_>,
@@ -222,8 +222,8 @@ fn fits_scale(
     })
 }
 
-/// Checks that the outcome of a patch still is the object that it was. `said`: what there is to say of the patch itself.
-/// `refused`: the failure when its outcome, which is given too, does not decode.
+/// Checks that a patched object still has its type, name and namespace, and returns the warnings. `patch_errors` are the strict
+/// decoding errors of the patch itself. `decode_error` builds the error for a result that does not decode.
 fn settle(
     call: &Call,
     options: &WriteOptions,
@@ -232,7 +232,7 @@ fn settle(
     refused: &dyn Fn(&Mismatch, &Value) -> Failure,
 ) -> Result<Vec<String>, Failure> {
     let kind = &call.kind;
-    // What a built-in kind's object is need not be said.
+    // An object of a built-in kind may omit apiVersion and kind.
     if kind.builtin && object.is_object() {
         for (field, value) in [
             ("apiVersion", kind.api_version()),
@@ -287,7 +287,7 @@ fn settle(
     Ok(warnings)
 }
 
-/// Server-side apply.
+/// Handles a server-side apply.
 async fn apply(
     server: &Server,
     call: &Call,
@@ -306,7 +306,7 @@ async fn apply(
     };
     let (config, repeated) = configuration(call, text)?;
     let repeated = judge_repeated(options, repeated)?;
-    // What the schema does not know is refused before; what storing drops beyond that is not spoken of.
+    // The apply itself rejects fields that the schema lacks. Any further pruning is silent.
     let options = &WriteOptions {
         field_validation: FieldValidation::Ignore,
         ..options.clone()
@@ -346,7 +346,7 @@ async fn apply(
                 None => update::change(server, call, options, part, Source::Patch, next).await,
             };
         match changed {
-            // It went in between, and is made anew.
+            // The object was deleted concurrently, so the next attempt creates it.
             Err(failure) if part == Part::Main && failure.reason == "NotFound" => {}
             Err(failure) => return Err(failure),
             Ok(mut answer) => {
@@ -358,7 +358,7 @@ async fn apply(
     Err(call.modified(&call.name))
 }
 
-/// What a configuration makes of an object. As in every write, it is read as its kind first and gets its defaults then.
+/// Returns the result of applying a configuration. As in every write, it is decoded as its kind before it is defaulted.
 fn applied(
     call: &Call,
     options: &WriteOptions,
@@ -378,7 +378,7 @@ fn applied(
     })
 }
 
-/// What is said of a key that the applied text has more than once.
+/// Applies `fieldValidation` to a duplicate key in the applied configuration.
 fn judge_repeated(
     options: &WriteOptions,
     repeated: Option<String>,
@@ -396,7 +396,7 @@ fn judge_repeated(
     })
 }
 
-/// The failure of an apply whose configuration fits the schema and not the typed object.
+/// Returns the error for an applied configuration that matches the schema but does not decode as the built-in type.
 fn not_converted(call: &Call, config: &Value, mismatch: &Mismatch) -> Failure {
     Failure::bare_internal(format!(
         "failed to decode the applied {} {:?}: {mismatch}",
@@ -405,8 +405,8 @@ fn not_converted(call: &Call, config: &Value, mismatch: &Mismatch) -> Failure {
     ))
 }
 
-/// The applied configuration: an object of exactly this kind, in this version, of this name. With it, what is to be said of
-/// a repeated key.
+/// Parses the applied configuration, whose apiVersion, kind and name must match the URL. Also returns the message about a
+/// duplicate key, if there is one.
 fn configuration(call: &Call, text: &[u8]) -> Result<(Value, Option<String>), Failure> {
     let kind = &call.kind;
     let (config, repeated) = body::yaml_with_repeats(text).map_err(|why| {

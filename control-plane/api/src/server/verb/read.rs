@@ -1,4 +1,4 @@
-//! Get, and waiting for a revision.
+//! The get verb, and waiting for a resourceVersion.
 
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ use serde_json::json;
 use super::{Answer, Call, virtual_read};
 use crate::{request::quote::quote, server::Server, status::Failure};
 
-/// How long a read waits for a revision that is not there yet.
+/// How long a read waits for the store to reach the requested revision.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Reads one object. `resource_version`: not older than this.
+/// Gets one object in a state that is not older than `resource_version`.
 pub(crate) async fn get(
     server: &Server,
     call: &Call,
@@ -39,7 +39,7 @@ pub(crate) async fn get(
         .ok_or_else(|| call.not_found(&call.name))
 }
 
-/// A resourceVersion in a query; `None` for none at all and for `0`, any state.
+/// Parses the `resourceVersion` parameter. Returns `None` if it is empty or `0`, which accepts any state.
 pub(crate) fn revision(text: &str) -> Result<Option<Revision>, Failure> {
     if text.is_empty() || text == "0" {
         return Ok(None);
@@ -54,7 +54,7 @@ pub(crate) fn revision(text: &str) -> Result<Option<Revision>, Failure> {
     }
 }
 
-/// What the reference server says of a resourceVersion that is no number.
+/// Returns the message of kube-apiserver for a resourceVersion that is not a number.
 pub(crate) fn unparsable(text: &str) -> String {
     let why = if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         "value out of range"
@@ -64,7 +64,7 @@ pub(crate) fn unparsable(text: &str) -> String {
     format!("strconv.ParseUint: parsing {}: {why}", quote(text))
 }
 
-/// Waits until the store stands at a revision, for a while.
+/// Waits until the store has reached `revision`. Fails with 504 on timeout.
 pub(crate) async fn reach(server: &Server, revision: Revision) -> Result<(), Failure> {
     if server.store().revision() >= revision
         || tokio::time::timeout(PATIENCE, server.store().reached(revision))

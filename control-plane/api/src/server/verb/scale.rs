@@ -26,7 +26,7 @@ use crate::{
 
 const API_VERSION: &str = "autoscaling/v1";
 
-/// What a scale is in a table: wanted and counted replicas.
+/// The Scale kind, whose table shows the desired and observed replicas.
 static SCALE: LazyLock<Kind> = LazyLock::new(|| {
     let replicas = |name: &'static str, description: &'static str, cell| Column {
         name: name.into(),
@@ -68,19 +68,19 @@ static SCALE: LazyLock<Kind> = LazyLock::new(|| {
     kind
 });
 
-/// What the scale of any object is.
+/// Returns the Scale kind.
 pub(crate) fn kind() -> &'static Kind {
     &SCALE
 }
 
-/// What the reference server says of the age column.
+/// The description of the Age column in kube-apiserver.
 const CREATED: &str = "CreationTimestamp is a timestamp representing the server time when this object was created. It is not guaranteed to be set in happens-before order across separate operations. Clients may not set this value. It is represented in RFC3339 form and is in UTC.\n\nPopulated by the system. Read-only. Null for lists. More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#metadata";
 
 fn count(scale: &Value, pointer: &str) -> Value {
     scale.pointer(pointer).cloned().unwrap_or_else(|| 0.into())
 }
 
-/// As what an answer about a part of an object is shown in a table: the scale of a built-in kind is a kind of its own.
+/// Returns the kind whose columns a subresource's Table uses: Scale for the scale of a built-in kind, otherwise `kind`.
 pub(crate) fn shown_as<'a>(kind: &'a Kind, part: Option<&SubresourceKind>) -> &'a Kind {
     match part {
         Some(SubresourceKind::Scale { .. }) if kind.builtin => &SCALE,
@@ -88,7 +88,7 @@ pub(crate) fn shown_as<'a>(kind: &'a Kind, part: Option<&SubresourceKind>) -> &'
     }
 }
 
-/// Where a kind keeps its replicas, as JSON pointers.
+/// The JSON pointers to a kind's replicas and selector.
 #[derive(Clone, Copy)]
 struct Paths {
     spec_replicas: &'static str,
@@ -116,12 +116,12 @@ impl Paths {
     }
 }
 
-/// The JSON pointer of the replicas of a kind that scales.
+/// Returns the JSON pointer to the desired replicas, if the kind has a scale subresource.
 pub(crate) fn replicas_of(kind: &Kind) -> Option<&'static str> {
     Paths::of(kind).ok().map(|paths| paths.spec_replicas)
 }
 
-/// The scale of an object. `None`: a kind of its own schema whose replicas are not set has none.
+/// Returns the Scale of an object, or `None` for a custom resource whose replicas are not set.
 fn view(object: &Value, paths: Paths, builtin: bool) -> Option<Value> {
     let replicas = object.pointer(paths.spec_replicas).and_then(Value::as_i64);
     if replicas.is_none() && !builtin {
@@ -166,7 +166,7 @@ fn view(object: &Value, paths: Paths, builtin: bool) -> Option<Value> {
     }))
 }
 
-/// A label selector as text. A kind may keep it as text already.
+/// Formats a label selector as a string. A kind may already store it as one.
 fn selector_text(selector: &Value) -> String {
     if let Some(text) = selector.as_str() {
         return text.to_owned();
@@ -227,14 +227,14 @@ fn no_replicas(paths: Paths) -> Failure {
     }]}))
 }
 
-/// Reads a Scale from the body of a PUT, and what its client is to be warned of.
+/// Decodes a Scale from the body of a PUT, and returns it with its warnings.
 pub(crate) fn decode(
     call: &Call,
     text: &Bytes,
     media: body::Media,
     validation: FieldValidation,
 ) -> Result<(Value, Vec<String>), Failure> {
-    // What serves the kinds of definitions knows no scales, and says so whatever is wrong with one.
+    // The CRD handler of kube-apiserver has no Scale type registered, and reports that for any malformed Scale.
     let misread = |failure: Failure| {
         if call.kind.builtin || failure.code != StatusCode::BAD_REQUEST {
             return failure;
@@ -265,7 +265,7 @@ pub(crate) async fn update(
     }
 }
 
-/// Changes the replicas of an object: `next` makes the scale that is wanted from the one that is.
+/// Updates the replicas of an object. `next` computes the desired Scale from the current one.
 pub(crate) async fn change(
     server: &Server,
     call: &Call,
@@ -274,7 +274,7 @@ pub(crate) async fn change(
 ) -> Result<Answer, Failure> {
     let paths = Paths::of(&call.kind)?;
     let answer = update::change(server, call, options, Part::Scale, Source::Put, |old| {
-        // Replicas that nobody set yet can be set here.
+        // Treat the object as built-in, so that unset replicas can be set.
         let shown = view(old, paths, true).ok_or_else(|| no_replicas(paths))?;
         let scale = next(&shown)?;
         let replicas = replicas(&scale, call)?;
@@ -289,7 +289,7 @@ pub(crate) async fn change(
     of_object(call, paths, answer)
 }
 
-/// The answer about a scale that one about its object makes.
+/// Converts a response with the parent object to a response with its Scale.
 fn of_object(call: &Call, paths: Paths, mut answer: Answer) -> Result<Answer, Failure> {
     let (code, warnings) = (answer.code, std::mem::take(&mut answer.warnings));
     let object = answer.into_value(&call.kind);
@@ -301,7 +301,7 @@ fn of_object(call: &Call, paths: Paths, mut answer: Answer) -> Result<Answer, Fa
     })
 }
 
-/// Applies a scale: the replicas of the object are owned through it.
+/// Handles a server-side apply of a Scale. The manager owns the object's replicas through the subresource.
 pub(crate) async fn apply(
     server: &Server,
     call: &Call,
@@ -345,7 +345,7 @@ pub(crate) async fn apply(
     of_object(call, paths, answer)
 }
 
-/// Whoever set replicas through a scale is told with the version of that.
+/// Rewrites an apply conflict to name the API version of Scale instead of that of the parent object.
 fn as_scaled(call: &Call, mut failure: Failure) -> Failure {
     let (own, scale) = (
         format!(" using {}", call.kind.api_version()),
@@ -361,7 +361,7 @@ fn as_scaled(call: &Call, mut failure: Failure) -> Failure {
     failure
 }
 
-/// The reference server does not say when replicas were set through a scale.
+/// Removes the time from the managedFields entries of the scale subresource, as kube-apiserver does.
 fn forget_time(object: &mut Value) {
     let entries = object.pointer_mut("/metadata/managedFields");
     let entries = entries.and_then(Value::as_array_mut);
@@ -374,7 +374,7 @@ fn forget_time(object: &mut Value) {
     }
 }
 
-/// The replicas that a scale asks for; left out is none.
+/// Returns the desired replicas of a Scale. An omitted value means 0.
 fn replicas(scale: &Value, call: &Call) -> Result<i64, Failure> {
     let wanted = match scale.pointer("/spec/replicas") {
         None | Some(Value::Null) => 0,
@@ -388,7 +388,7 @@ fn replicas(scale: &Value, call: &Call) -> Result<i64, Failure> {
                 ))
             })?,
     };
-    // The schema of a custom object says what it takes.
+    // For a custom resource, the schema decides whether negative values are valid.
     if wanted < 0 && call.kind.builtin {
         return Err(Failure::invalid(
             "autoscaling",
@@ -404,7 +404,7 @@ fn replicas(scale: &Value, call: &Call) -> Result<i64, Failure> {
     Ok(wanted)
 }
 
-/// Sets what a JSON pointer without escapes names, making the objects on the way.
+/// Sets the value at a JSON pointer that has no escapes, creating missing parent objects.
 fn set_pointer(object: &mut Value, pointer: &str, value: Value) {
     let mut place = object;
     for field in pointer.split('/').skip(1) {
@@ -439,14 +439,14 @@ mod tests {
                 json!(["web", 3, 2, "9s"]),
             ),
             (
-                "scaled to nothing",
+                "scaled to zero",
                 true,
                 json!({"metadata": metadata, "spec": {}, "status": {"replicas": 0}}),
                 json!(["Name", "Desired", "Available", "Age"]),
                 json!(["web", 0, 0, "9s"]),
             ),
             (
-                "of a definition",
+                "custom resource",
                 false,
                 json!({"metadata": metadata}),
                 json!(["Name", "Age"]),

@@ -9,12 +9,12 @@ use serde_json::Value;
 use super::Call;
 use crate::{kind::Kind, object::encode, request::query::ListOptions, status::Failure};
 
-/// Which objects a list or watch is about, within its scope.
+/// The label and field selectors of a list or watch.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Selection {
     labels: LabelSelector,
     fields: FieldSelector,
-    /// Fields are read from the object itself: which ones can be selected may have changed since it was written.
+    /// Whether fields are read from the object's JSON. A CRD's selectable fields may have changed since the object was indexed.
     by_content: bool,
 }
 
@@ -55,7 +55,7 @@ impl Selection {
         })
     }
 
-    /// Whether it selects everything in its scope.
+    /// Returns whether there are no selectors.
     pub fn is_empty(&self) -> bool {
         self.labels.is_empty() && self.fields.is_empty()
     }
@@ -93,7 +93,7 @@ impl Selection {
         })
     }
 
-    /// The narrowest scope that holds everything selected: one object, when a field selector names it.
+    /// Returns the narrowest scope that contains all selected objects: a single object if a field selector names it.
     pub fn scope(&self, call: &Call) -> Scope {
         let resource = call.resource();
         let namespace = call
@@ -116,7 +116,7 @@ impl Selection {
     }
 }
 
-/// The object that a list or watch is limited to by `fieldSelector=metadata.name=…`; authorization goes by it.
+/// Returns the name to which `fieldSelector=metadata.name=…` limits a list or watch. Authorization uses it.
 pub(crate) fn named(field_selector: &str) -> Option<String> {
     let fields = FieldSelector::parse(field_selector).ok()?;
     fields.required("metadata.name").map(str::to_owned)

@@ -1,4 +1,4 @@
-//! Update, and the way that every change to an existing object goes.
+//! The update verb, and the read-modify-write loop that every change to an existing object uses.
 
 use evenkeel_shared::field::FieldError;
 use serde_json::{Value, json};
@@ -15,32 +15,32 @@ use crate::{
     status::Failure,
 };
 
-/// What a write may change.
+/// The part of an object that a write may change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
-    /// All but the status, where that is a subresource.
+    /// The main resource: everything except the status, if the kind has a status subresource.
     Main,
-    /// The status alone.
+    /// Only the status.
     Status,
-    /// What a part of the kind's own made of the object; it is stored as it is.
+    /// Any field that the handler of a custom subresource changes.
     Own,
     /// Replicas, set through the scale subresource.
     Scale,
 }
 
-/// How the candidate for the next state came to be.
+/// The kind of request that produced a candidate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
     /// A whole object from the client.
     Put,
-    /// A patch over the stored one.
+    /// A patch of the stored object.
     Patch,
 }
 
 /// A candidate for the next state of an object.
 pub(crate) struct Candidate {
     pub object: Value,
-    /// Its managedFields are already right: it comes out of a server-side apply.
+    /// Whether server-side apply has already set the object's managedFields.
     pub tracked: bool,
     pub warnings: Vec<String>,
 }
@@ -55,7 +55,7 @@ impl Candidate {
     }
 }
 
-/// Replaces an object, or its status, with a body that names the right kind.
+/// Replaces an object, or its status, with a body whose kind has been checked.
 pub(crate) async fn update(
     server: &Server,
     call: &Call,
@@ -86,7 +86,7 @@ pub(crate) async fn update(
         meta::remove(&mut object, "uid");
         return super::create::create(server, call, options, object.into()).await;
     }
-    // One that names the state it replaces has one attempt.
+    // An update with a resourceVersion is never retried, so its body need not be cloned.
     let conditional = write::condition(&object).is_ok_and(|condition| condition.is_some());
     let mut body = Some(object);
     let answer = change(server, call, options, part, Source::Put, |old| {
@@ -114,7 +114,7 @@ pub(crate) async fn update(
     }
 }
 
-/// Lets a part of the kind's own make the next state of an object from a request's body.
+/// Calls the handler of a custom subresource to compute the new object from the request body.
 pub(crate) fn own_part(
     call: &Call,
     options: &WriteOptions,
@@ -139,7 +139,7 @@ pub(crate) fn own_part(
     Ok(object)
 }
 
-/// Changes an object that exists: `next` makes a candidate from the stored state, again when somebody else was first.
+/// Updates an existing object. `next` computes a candidate from the stored object, and is called again after a write conflict.
 pub(crate) async fn change(
     server: &Server,
     call: &Call,
@@ -183,7 +183,7 @@ pub(crate) async fn change(
     Err(call.modified(&call.name))
 }
 
-/// Whether the candidate was made against the state that is stored.
+/// Checks the candidate's resourceVersion and UID against the stored object.
 pub(super) fn precondition(
     call: &Call,
     part: Part,
@@ -230,7 +230,7 @@ pub(super) fn precondition(
     Ok(())
 }
 
-/// Makes the candidate what is stored: only what may change differs from the old state, and all checks have passed.
+/// Prepares a candidate for storage: resets the fields that may not change, then runs admission and validation.
 pub(super) fn prepare(
     server: &Server,
     call: &Call,
@@ -243,7 +243,7 @@ pub(super) fn prepare(
     let new = &mut candidate.object;
     keep_metadata(new, old);
     let mut warnings = Vec::from_iter(validate::dedup_owners(new));
-    // Ownership is of what the client sent and defaults made of it, not of what the kind's rules make of that.
+    // The manager owns the fields that it sent and their defaults, but not those that the strategy sets below.
     match part {
         Part::Main if kind.has_status() => keep_field(new, old, "status"),
         Part::Status => {
@@ -271,7 +271,7 @@ pub(super) fn prepare(
         let generation = generation(old) + 1;
         meta::set(new, "generation", generation);
     }
-    // A scale is stored as the object that it is a part of.
+    // A write to the scale updates the parent object, so that object's warnings apply.
     if matches!(part, Part::Main | Part::Scale) {
         warnings.extend(write::warnings(server, call, new, Some(old)));
     }
@@ -286,7 +286,7 @@ pub(crate) fn generation(object: &Value) -> i64 {
         .unwrap_or_default()
 }
 
-/// What the server keeps of the metadata whatever the client says.
+/// Restores the metadata fields that the server owns, whatever the client sent.
 fn keep_metadata(new: &mut Value, old: &Value) {
     for field in ["creationTimestamp", "generation", "resourceVersion"] {
         meta::copy(new, old, field);
@@ -310,8 +310,8 @@ fn keep_field(new: &mut Value, old: &Value, field: &str) {
     };
 }
 
-/// Takes the status of the candidate and all else from the old state. `kept`: built-in kinds let the metadata pass that
-/// people write, but for these fields.
+/// Keeps the candidate's status and resets all else to the old object. For built-in kinds `kept` is `Some`: the client may
+/// then also change labels, annotations, finalizers and owner references, except those that `kept` lists.
 fn status_alone(new: &mut Value, old: &Value, kept: Option<&[&str]>) {
     let (Some(fields), Some(before)) = (new.as_object_mut(), old.as_object()) else {
         return;
@@ -319,7 +319,7 @@ fn status_alone(new: &mut Value, old: &Value, kept: Option<&[&str]>) {
     fields.retain(|name, _| name == "status" || before.contains_key(name));
     let mut sent = None;
     for (name, value) in before {
-        // Nearly always all of it is as it was, and comparing costs less than copying.
+        // These fields are almost always unchanged, and comparing is cheaper than copying.
         if name != "status" && fields.get(name) != Some(value) {
             let replaced = fields.insert(name.clone(), value.clone());
             if name == "metadata" {

@@ -1,4 +1,4 @@
-//! Derived kinds: what is read and listed of them is made of stored objects at that moment. Their watches: [`super::virtual_watch`].
+//! Reads of virtual resources, which are computed from stored objects on demand. For watches, see [`super::virtual_watch`].
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::{
     object::{encode, meta},
 };
 
-/// How the objects of a kind are made, if they are not stored.
+/// Returns the implementation of a virtual resource, or `None` for any other kind.
 pub(crate) fn derivation(kind: &Kind) -> Option<&dyn Derivation> {
     match &kind.storage {
         Storage::Derived(derivation) => Some(&**derivation),
@@ -19,7 +19,7 @@ pub(crate) fn derivation(kind: &Kind) -> Option<&dyn Derivation> {
     }
 }
 
-/// The objects of which those in a scope are made.
+/// Returns the scope of the source objects of the virtual objects in `scope`.
 pub(crate) fn source(derivation: &dyn Derivation, scope: &Scope) -> Scope {
     Scope {
         resource: derivation.source(),
@@ -31,14 +31,14 @@ pub(crate) fn source(derivation: &dyn Derivation, scope: &Scope) -> Scope {
     }
 }
 
-/// The key of the object of which one is made.
+/// Returns the key of the source of the requested object.
 pub(crate) fn source_key(derivation: &dyn Derivation, call: &Call) -> Key {
     let name = derivation.source_name(&call.name);
     Key::new(derivation.source(), call.namespace.as_deref(), name)
 }
 
-/// What is made of a stored object, as if it were stored too: at the revision of its source, or, where more than that has a say
-/// in it, at the one at which it became what it is. `now`: the store's; `None` where the source is a state of before.
+/// Computes the virtual objects of a source, in stored form. Each has the source's revision or, if it has other inputs too, the
+/// revision at which it last changed. `now` is the store's revision, or `None` if `source` is a past state.
 pub(crate) fn objects(
     derivation: &dyn Derivation,
     kind: &Kind,

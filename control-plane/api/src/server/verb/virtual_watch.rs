@@ -1,5 +1,5 @@
-//! Watches of derived kinds: what changes tells which sources to look at again, and what came of them is compared with what was
-//! told before. However often something changes between two looks, it is one event.
+//! Watches of virtual resources. A change marks its source as dirty. The source's objects are then recomputed and compared with
+//! those last sent to the client, so all changes between two recomputations are coalesced into one event.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -21,36 +21,36 @@ use crate::{
     object::{encode, meta},
 };
 
-/// After a look nothing is looked at for so many times as long as it took.
+/// The cooldown after a recomputation, as a multiple of the time that it took.
 const SHARE: u32 = 9;
 const LONGEST_REST: Duration = Duration::from_secs(10);
-/// Sources that are looked at in one go: others wait meanwhile.
+/// The number of sources that are recomputed before other tasks may run.
 const AT_ONCE: usize = 16;
 
-/// What a watcher was told of an object.
+/// The state of an object that was last sent to the client.
 struct Told {
-    /// `None`: what its client was told when the watch went on, which only the revision tells.
+    /// The hash of the content. `None` if the client got it before this watch resumed, so only revisions can be compared.
     hash: Option<u64>,
-    /// Its metadata alone: enough to say that it went, and to whom.
+    /// The object with only its metadata, which suffices to match selectors and to send a DELETED event.
     head: Arc<Object>,
 }
 
-/// What a watch of a derived kind has to look at, and what it told.
+/// The state of one watch of a virtual resource: its dirty sources, and the objects that it has sent.
 pub(super) struct Looks {
     scope: Scope,
-    /// A watch that goes on where another one ended tells what became what it is since then.
+    /// The revision from which the watch resumed. Only objects that changed after it are sent.
     since: Option<Revision>,
     told: HashMap<Key, Vec<Told>>,
     due: BTreeSet<Key>,
-    /// Everything is due.
+    /// Whether all sources are dirty.
     all: bool,
-    /// What beside the sources changes; `None`: nothing does, or no more.
+    /// Notifications of changes to inputs other than the sources. `None` if there are no such inputs or the channel has closed.
     ring: Option<Receiver<Option<Key>>>,
     rests_until: Instant,
 }
 
 impl Looks {
-    /// Of the sources in a scope. `since`: its client knows the state at that revision; else it is told everything.
+    /// Creates the state for the sources in `scope`. With `since`, the client already has the state at that revision.
     pub fn new(derivation: &dyn Derivation, scope: Scope, since: Option<Revision>) -> Self {
         let surroundings = derivation.surroundings();
         Self {
@@ -58,19 +58,19 @@ impl Looks {
             since,
             told: HashMap::new(),
             due: BTreeSet::new(),
-            // What changed of the surroundings since then is not among the store's events.
+            // The store's events do not cover changes to other inputs since that revision.
             all: since.is_some() && surroundings.is_some(),
             ring: surroundings.map(Surroundings::subscribe),
             rests_until: Instant::now(),
         }
     }
 
-    /// Whether nothing is left to look at.
+    /// Returns whether no source is waiting to be recomputed.
     pub fn is_done(&self) -> bool {
         !self.all && self.due.is_empty() && self.ring.as_ref().is_none_or(Receiver::is_empty)
     }
 
-    /// Until there is something to look at and it is time to. Nothing is lost when the future is dropped.
+    /// Waits until a source is dirty and the cooldown has passed. This method is cancel safe.
     pub async fn wait(&mut self) {
         while !self.all && self.due.is_empty() {
             let Some(ring) = &mut self.ring else {
@@ -96,14 +96,14 @@ impl Looks {
         }
     }
 
-    /// Takes note of what happened to a source. What was made of one that is gone went with it: these are the events of that.
+    /// Handles a store event of a source. If the source was deleted, returns the DELETED events of its virtual objects.
     pub fn note(&mut self, derivation: &dyn Derivation, kind: &Kind, event: &Event) -> Vec<Event> {
         let source = &event.object.key;
         if event.kind != EventKind::Deleted {
             if let Some(previous) = &event.previous
                 && !self.told.contains_key(source)
             {
-                // The client knows what was made of it then: some of that may not be made any more.
+                // The client has the objects of the previous state, and the new state may no longer yield some of them.
                 let known = virtual_read::objects(derivation, kind, previous, None);
                 let is_settled = derivation.surroundings().is_none();
                 let known = known.iter().map(|object| {
@@ -130,17 +130,17 @@ impl Looks {
         heads.map(|head| gone(&head, event.revision)).collect()
     }
 
-    /// Remembers what a client is told at the start.
+    /// Records the objects that are sent as initial events.
     pub fn begin(&mut self, source: &Key, objects: &[Arc<Object>], kind: &Kind) {
         let known = objects.iter().map(|object| told(object, kind)).collect();
         self.told.insert(source.clone(), known);
     }
 
-    /// Looks at some of what is due. What was told before and is the same is not told again.
+    /// Recomputes a batch of dirty sources, and returns events for the objects that differ from what was sent.
     pub fn look(&mut self, store: &Store, derivation: &dyn Derivation, kind: &Kind) -> Vec<Event> {
         let begun = Instant::now();
         if std::mem::take(&mut self.all) {
-            // Of what is there now; what went is told by the store.
+            // Only existing sources are marked. Deletions arrive as store events.
             if let Ok(listing) = store.list(&self.scope, &ListQuery::default(), &|_| true) {
                 let keys = listing.objects.iter().map(|object| object.key.clone());
                 self.due.extend(keys);
@@ -169,7 +169,7 @@ impl Looks {
         events: &mut Vec<Event>,
     ) {
         let known = self.told.remove(&source.key);
-        // What was not told of a source of which something was is new.
+        // If this source's objects were sent before, any object that was not among them is new.
         let is_new = known.is_some();
         let mut known = known.unwrap_or_default();
         let mut now_told = Vec::new();
@@ -177,7 +177,7 @@ impl Looks {
             let place = known.iter().position(|told| told.head.key == object.key);
             let before = place.map(|place| known.swap_remove(place));
             let told = told(&object, kind);
-            // The client of a watch that goes on knows what is as old as that.
+            // The client of a resumed watch already has the objects that have not changed since then.
             let is_old = self.since.is_some_and(|since| object.revision <= since);
             let is_known = match &before {
                 Some(known) if known.hash.is_some() => known.hash == told.hash,

@@ -1,4 +1,4 @@
-//! Watch streams.
+//! The watch verb.
 
 use std::{sync::Arc, time::Duration};
 
@@ -25,26 +25,26 @@ use crate::{
     status::Failure,
 };
 
-/// How often a quiet watch that asked for bookmarks gets one.
+/// The interval of bookmarks on a watch that requested them.
 const BOOKMARKS: Duration = Duration::from_mins(1);
 /// How long before its end a watch gets its last bookmark.
 const BEFORE_END: Duration = Duration::from_secs(2);
-/// How long a watch lasts that does not say: at least this, at most twice.
+/// The minimum duration in seconds of a watch without `timeoutSeconds`. The actual one is random, up to twice as long.
 const LONGEST: u64 = 1800;
-/// The most that is kept of what a client asks for, in seconds: a year, which can be added to every moment.
+/// The cap on `timeoutSeconds`: one year, which can be added to any `Instant` without overflow.
 const MOST: u64 = 366 * 24 * 60 * 60;
-/// How long the store may take to come to where a watch begins. One that it does not come to is of another store: one that was
-/// lost, and restored or moved from an older state.
+/// How long a watch waits for the store to reach its start revision. A revision that is not reached by then belongs to another
+/// store: one that was lost, and was restored or migrated from an older state.
 const COMES: Duration = Duration::from_secs(10);
-/// What an event has more than its object, in bytes.
+/// The bytes that a watch event adds to its object.
 const AROUND: usize = 40;
 
-/// How a watch begins.
+/// The starting point of a watch.
 #[derive(Clone, Copy)]
 enum Begin {
-    /// With an event for everything that is there.
+    /// The watch starts with an ADDED event for every existing object.
     All,
-    /// With what happened after a revision.
+    /// The watch starts with the changes after this revision.
     After(Revision),
 }
 
@@ -106,7 +106,7 @@ pub(crate) async fn watch(
     Ok(stream::unfold(state, State::step))
 }
 
-/// Subscribes, and encodes what comes before the first live event.
+/// Subscribes to the store, and collects the objects for the initial events.
 async fn open(
     server: &Server,
     scope: &Scope,
@@ -141,7 +141,7 @@ async fn open(
                         let made = virtual_read::objects(derivation, &lines.kind, &source, now);
                         looks.begin(&source.key, &made, &lines.kind);
                         all.extend(made);
-                        // Making them may take long, and others wait.
+                        // Computing virtual objects can be slow, so let other tasks run.
                         tokio::task::yield_now().await;
                     }
                     all
@@ -166,18 +166,18 @@ async fn open(
 
 enum Feed {
     Live(Box<Live>),
-    /// One last line, and the end.
+    /// One final line, after which the stream ends.
     Last(Bytes),
     End,
 }
 
 struct Live {
     watch: Watch,
-    /// Of a derived kind: the watch is one of its sources.
+    /// The state for a virtual resource, in which case `watch` is on its sources.
     looks: Option<Box<Looks>>,
     lines: Lines,
     initial: std::vec::IntoIter<Arc<Object>>,
-    /// The revision of the bookmark behind the initial events.
+    /// The revision of the bookmark that follows the initial events.
     initial_end: Option<Revision>,
 }
 
@@ -190,12 +190,12 @@ struct State {
     shutdown: CancellationToken,
     /// See [`Kind::replaced`].
     replaced: Option<CancellationToken>,
-    /// The revision that it begins after, while the store has not come there yet.
+    /// The start revision and a future that waits for it, while the store has not reached it.
     beyond: Option<(Revision, BoxFuture<'static, Result<(), Elapsed>>)>,
 }
 
 impl State {
-    /// The next lines.
+    /// Returns the next chunk of events, or `None` when the watch ends.
     async fn step(mut self) -> Option<(Bytes, Self)> {
         let mut live = match std::mem::replace(&mut self.feed, Feed::End) {
             Feed::Live(live) => live,
@@ -234,12 +234,12 @@ impl State {
                     None => std::future::pending().await,
                 }
             };
-            // Watch::next takes an event or nothing, so that dropping it loses nothing.
+            // `Watch::next` is cancel safe.
             let event = tokio::select! {
                 biased;
                 () = self.shutdown.cancelled() => return None,
                 event = live.watch.next() => Some(event),
-                // What happened before is told first.
+                // Pending events are sent before the watch of a replaced kind ends.
                 () = replaced => return None,
                 (revision, came) = beyond => {
                     self.beyond = None;
@@ -264,7 +264,7 @@ impl State {
                     }
                     for event in events {
                         let Ok(event) = event else {
-                            // It was too slow, and some is lost: it has to begin anew.
+                            // The client was too slow and missed events, so it must relist.
                             Lines::lagged(&mut out);
                             return Some((out.freeze(), self));
                         };
@@ -291,7 +291,7 @@ impl State {
     }
 }
 
-/// An event and those that are ready behind it, which go out together: about a [`PIECE`] at most. With their bytes.
+/// Batches an event with those that are already ready, up to about one response chunk. Also returns their size in bytes.
 fn gather(first: Result<Event, Lagged>, watch: &mut Watch) -> (Vec<Result<Event, Lagged>>, usize) {
     let (mut events, mut bytes, mut next) = (Vec::new(), 0, Some(first));
     while let Some(event) = next {
@@ -306,7 +306,7 @@ fn gather(first: Result<Event, Lagged>, watch: &mut Watch) -> (Vec<Result<Event,
 }
 
 impl State {
-    /// What an event of the store means for the watcher.
+    /// Translates a store event into watch events.
     fn take(&self, live: &mut Live, out: &mut BytesMut, event: &Event) {
         let kind = &live.lines.kind;
         match (virtual_read::derivation(kind), &mut live.looks) {
@@ -319,7 +319,7 @@ impl State {
         }
     }
 
-    /// Looks at what may have changed of what is made of others.
+    /// Recomputes the dirty objects of a virtual resource, and encodes their events.
     fn look(&self, live: &mut Live, out: &mut BytesMut) {
         let kind = Arc::clone(&live.lines.kind);
         if let (Some(derivation), Some(looks)) = (virtual_read::derivation(&kind), &mut live.looks)
@@ -330,8 +330,8 @@ impl State {
         }
     }
 
-    /// Puts an event on the wire as its watcher sees it: an object that begins to match is added, one that stops to
-    /// match is deleted, in its last matching state.
+    /// Encodes an event as the selectors make it appear: an object that starts to match is ADDED, and one that stops matching
+    /// is DELETED, in its last matching state.
     fn put(&self, lines: &mut Lines, out: &mut BytesMut, event: &Event) {
         let matches = self.selection.matches(&event.object);
         match event.kind {
@@ -355,12 +355,12 @@ impl State {
     }
 }
 
-/// Encodes events in the shape that was asked for.
+/// Encodes watch events in the negotiated representation.
 struct Lines {
     kind: Arc<Kind>,
     head: String,
     view: View,
-    /// Nothing was sent yet: a table still has to tell its columns.
+    /// Whether nothing has been sent yet, so that a Table must include its column definitions.
     fresh: bool,
 }
 
@@ -410,7 +410,7 @@ impl Lines {
         line(out, type_, &table);
     }
 
-    /// A bookmark: `initial` when it ends the initial events.
+    /// Encodes a bookmark. `initial` marks the end of the initial events.
     fn bookmark(&mut self, out: &mut BytesMut, revision: Revision, initial: bool) {
         let mut object = json!({
             "kind": self.kind.kind,
@@ -431,7 +431,7 @@ impl Lines {
         }
     }
 
-    /// The end of a watch of which events are lost.
+    /// Encodes the ERROR event that ends a watch that has missed events.
     fn lagged(out: &mut BytesMut) {
         let failure = Failure::new(
             StatusCode::GONE,
@@ -445,7 +445,7 @@ impl Lines {
         Self::expired(format!("too old resource version: {requested} ({oldest})"))
     }
 
-    /// A revision that there never was: what its client knows is of another store.
+    /// Returns the ERROR event for a revision that this store never reached, which the client must have from another store.
     fn beyond(requested: Revision) -> Bytes {
         Self::expired(format!("too large resource version: {requested}"))
     }

@@ -1,4 +1,4 @@
-//! What writes share: checks of the whole object, admission, and the commit.
+//! The steps that all writes share: decoding, defaulting, admission, validation and the commit.
 
 use std::sync::Arc;
 
@@ -23,10 +23,10 @@ use crate::{
     status::Failure,
 };
 
-/// How often a write that is not conditional is tried again when others come in between.
+/// The maximum number of attempts of an unconditional write that meets write conflicts.
 pub(crate) const ATTEMPTS: usize = 16;
 
-/// Checks the types of fields that are typed, and drops what is unknown. The paths of dropped fields come back.
+/// Checks the types of known fields and prunes unknown ones. Returns the paths of the pruned fields.
 pub(crate) fn drop_unknown(object: &mut Value, kind: &Kind) -> Result<Vec<String>, Mismatch> {
     let mut unknown = typed::check_metadata(object).map_err(Mismatch::new)?;
     if let Some(message) = kind.native() {
@@ -39,7 +39,7 @@ pub(crate) fn drop_unknown(object: &mut Value, kind: &Kind) -> Result<Vec<String
     Ok(unknown)
 }
 
-/// A body that does not decode as its kind.
+/// Returns the error for a body that does not decode as its kind.
 pub(crate) fn cannot_handle(kind: &Kind, why: &str) -> Failure {
     Failure::bad_request(format!(
         "{} in version \"{}\" cannot be handled as a {}: {why}",
@@ -47,8 +47,8 @@ pub(crate) fn cannot_handle(kind: &Kind, why: &str) -> Failure {
     ))
 }
 
-/// What becomes of complaints about fields: warnings, nothing, or with `Strict` a failure that `refuse` makes of the
-/// text.
+/// Applies `fieldValidation` to strict decoding errors: ignores them, returns them as warnings, or with `Strict` fails with the
+/// error that `reject` builds from their text.
 pub(crate) fn judge(
     complaints: &[String],
     validation: FieldValidation,
@@ -66,7 +66,7 @@ pub(crate) fn judge(
     }
 }
 
-/// The warnings that a complaint makes: those about YAML come as one text.
+/// Splits a strict decoding error into warnings. YAML errors arrive as one multi-line text.
 fn lines(complaint: &str) -> Vec<String> {
     match complaint.strip_prefix("yaml: unmarshal errors:\n") {
         Some(lines) => lines.lines().map(|line| line.trim().to_owned()).collect(),
@@ -74,7 +74,7 @@ fn lines(complaint: &str) -> Vec<String> {
     }
 }
 
-/// Takes a body in: [`drop_unknown`] and [`judge`]. The answer's warnings come back.
+/// Prunes a body and applies `fieldValidation` to it. Returns the warnings for the response.
 pub(crate) fn take_in(
     body: &mut body::Read,
     kind: &Kind,
@@ -86,7 +86,7 @@ pub(crate) fn take_in(
     judge(&complaints, validation, |why| cannot_handle(kind, why))
 }
 
-/// Fills in what was left out: the kind's defaults, and what typed objects always have.
+/// Sets the kind's defaults, and the fields that a built-in kind's Go type always serializes.
 pub(crate) fn fill_in(object: &mut Value, kind: &Kind) {
     kind.strategy.default(object);
     if let Some(message) = kind.native() {
@@ -94,7 +94,7 @@ pub(crate) fn fill_in(object: &mut Value, kind: &Kind) {
     }
 }
 
-/// The same for what comes out of a server-side apply.
+/// Like [`set_defaults`], for the result of a server-side apply.
 pub(crate) fn fill_in_applied(object: &mut Value, kind: &Kind) {
     kind.strategy.default_applied(object);
     if let Some(message) = kind.native() {
@@ -102,14 +102,14 @@ pub(crate) fn fill_in_applied(object: &mut Value, kind: &Kind) {
     }
 }
 
-/// Adds what typed objects always have, to an object as it will be stored.
+/// Adds the fields that a built-in kind's Go type always serializes to an object that is about to be stored.
 pub(crate) fn complete(object: &mut Value, kind: &Kind) {
     if let Some(message) = kind.native() {
         builtin::complete(message, object, true);
     }
 }
 
-/// The namespace of a body: that of the URL, which it may leave out.
+/// Sets the object's namespace to that of the URL. The body may omit the namespace, but must not name another one.
 pub(crate) fn settle_namespace(call: &Call, object: &mut Value) -> Result<(), Failure> {
     let Some(namespace) = call.namespace.as_deref().filter(|_| call.is_namespaced()) else {
         meta::remove(object, "namespace");
@@ -120,7 +120,7 @@ pub(crate) fn settle_namespace(call: &Call, object: &mut Value) -> Result<(), Fa
     Ok(())
 }
 
-/// A body may not name another namespace than its URL.
+/// Checks that a body does not name another namespace than its URL.
 pub(crate) fn check_body_namespace(object: &Value, namespace: &str) -> Result<(), Failure> {
     let found = meta::namespace(object);
     if !found.is_empty() && found != namespace {
@@ -131,7 +131,7 @@ pub(crate) fn check_body_namespace(object: &Value, namespace: &str) -> Result<()
     Ok(())
 }
 
-/// The name of a body, which must be that of the URL.
+/// Checks that the name in a body matches the URL.
 pub(crate) fn settle_name(call: &Call, object: &Value) -> Result<(), Failure> {
     let found = meta::name(object);
     if found.is_empty() {
@@ -149,7 +149,7 @@ pub(crate) fn settle_name(call: &Call, object: &Value) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Whether something may be created in a namespace: it must exist and not be going.
+/// Checks that the namespace of a new object exists and is not terminating.
 pub(crate) fn check_namespace(server: &Server, call: &Call, name: &str) -> Result<(), Failure> {
     let (Some(namespaces), Some(namespace)) = (server.namespaces(), call.namespace.as_deref())
     else {
@@ -185,7 +185,7 @@ pub(crate) fn check_namespace(server: &Server, call: &Call, name: &str) -> Resul
     Err(failure)
 }
 
-/// Whether an encoded object has a deletionTimestamp.
+/// Returns whether an encoded object has a deletionTimestamp.
 pub(crate) fn is_terminating(object: &Object) -> bool {
     #[derive(serde::Deserialize)]
     struct Metadata<'a> {
@@ -197,7 +197,7 @@ pub(crate) fn is_terminating(object: &Object) -> bool {
         #[serde(borrow)]
         metadata: Metadata<'a>,
     }
-    // The search is cheap and nearly always settles it.
+    // The substring search is cheap and almost always avoids parsing.
     const FIELD: &[u8] = b"\"deletionTimestamp\"";
     object
         .json
@@ -207,7 +207,7 @@ pub(crate) fn is_terminating(object: &Object) -> bool {
             .is_ok_and(|seen| seen.metadata.deletion.is_some())
 }
 
-/// Validates a whole object, and its change when there is an older state.
+/// Validates a whole object, and the update if `old` is given.
 pub(crate) fn check(call: &Call, new: &Value, old: Option<&Value>) -> Result<(), Failure> {
     let kind = &call.kind;
     limits::check(new, old, call.restricted)?;
@@ -227,12 +227,12 @@ pub(crate) fn check(call: &Call, new: &Value, old: Option<&Value>) -> Result<(),
     if errors.is_empty() {
         return Ok(());
     }
-    // A kind that is another's objects in another shape is judged as that one.
+    // A kind that serves another group's objects reports errors under that group.
     let group = kind.home.map_or(kind.group, |(group, _)| group);
     Err(Failure::invalid(group, kind.kind, meta::name(new), &errors))
 }
 
-/// Runs the admission chain. `new`: `None` for a deletion.
+/// Runs the admission chain. `new` is `None` for a deletion.
 pub(crate) fn admit(
     server: &Server,
     call: &Call,
@@ -268,7 +268,7 @@ pub(crate) fn warnings(
     warnings
 }
 
-/// The resourceVersion that a write was made against: `None` for an unconditional one.
+/// Returns the resourceVersion on which a write is conditional, or `None` for an unconditional write.
 pub(crate) fn condition(object: &Value) -> Result<Option<Revision>, Failure> {
     match meta::resource_version(object) {
         "" | "0" => Ok(None),
@@ -279,10 +279,10 @@ pub(crate) fn condition(object: &Value) -> Result<Option<Revision>, Failure> {
     }
 }
 
-/// Why a commit did not happen, other than that somebody else was first.
+/// Converts a store error to an API error.
 pub(crate) fn not_committed(error: CommitError) -> Failure {
     match error {
-        // Not 503: the client would come back with it for ever.
+        // A 503 would make the client retry forever.
         error @ CommitError::TooLarge(_) => Failure::new(
             StatusCode::PAYLOAD_TOO_LARGE,
             "RequestEntityTooLarge",
@@ -318,17 +318,17 @@ pub(crate) async fn commit(
     let mut objects = server.store().commit_as(leader, vec![write]).await?;
     objects
         .pop()
-        .ok_or_else(|| CommitError::Unavailable("the commit gave no object".into()))
+        .ok_or_else(|| CommitError::Unavailable("the commit returned no object".into()))
 }
 
-/// What became of one attempt to change an object.
+/// The result of one attempt to update an object.
 pub(crate) enum Attempt {
     Done(Answer),
-    /// Somebody else changed it in between.
+    /// The write conflicted with another one and must be retried.
     Again,
 }
 
-/// Whether two states differ in nothing but the times of their managedFields.
+/// Returns whether two objects differ at most in the timestamps of their managedFields.
 fn is_same(new: &Value, old: &Value) -> bool {
     let [owners, before] = [new, old].map(|object| meta::list(object, "managedFields"));
     meta::same_but(new, old, &["metadata"])
@@ -337,7 +337,7 @@ fn is_same(new: &Value, old: &Value) -> bool {
         && std::iter::zip(owners, before).all(|(new, old)| meta::same_but(new, old, &["time"]))
 }
 
-/// Whether nobody has changed an object through another replica meanwhile.
+/// Catches up with other replicas, and returns whether `object` is still the latest version.
 async fn is_newest(server: &Server, object: &Object) -> Result<bool, Failure> {
     let store = server.store();
     store.catch_up().await.map_err(not_committed)?;
@@ -349,14 +349,14 @@ async fn is_newest(server: &Server, object: &Object) -> Result<bool, Failure> {
 pub(crate) struct States {
     pub old: Value,
     pub new: Value,
-    /// Where both have strings of JSON: see [`encode::decode_sparse`].
+    /// The paths at which both objects hold raw JSON strings. See [`encode::decode_sparse`].
     pub verbatim: Vec<Path>,
 }
 
-/// Stores the next state of an object, or deletes it when that is the state in which nothing holds it any more.
+/// Stores the new state of an object, or deletes the object if it is terminating and has no finalizers left.
 ///
-/// Both states are gone while the commit is waited for: as values they are many times as large as their text, and when
-/// the disk stalls thousands of requests wait here.
+/// Both decoded objects are dropped before the commit is awaited. They are many times larger than their JSON, and thousands of
+/// requests wait here when the disk stalls.
 pub(crate) async fn store(
     server: &Server,
     call: &Call,
