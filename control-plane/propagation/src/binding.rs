@@ -337,14 +337,6 @@ pub fn chosen_by(binding: &mut ResourceBinding, affinity: &str) {
     annotate(binding, AFFINITY_ANNOTATION, affinity);
 }
 
-/// Calls [`lazy::defer`] with the template's generation alone.
-#[deprecated = "use `lazy::defer`, which sees every edit of the template"]
-pub fn defer(claim: &mut Claim, template: &Facts, standing: &ResourceBinding) {
-    if holder(standing) == Some((&claim.namespace, &claim.name)) {
-        lazy::defer(claim, None, template, standing);
-    }
-}
-
 /// Returns an annotation of a binding.
 pub fn annotation<'a>(binding: &'a ResourceBinding, key: &str) -> Option<&'a str> {
     let annotations = binding.metadata.annotations.as_ref()?;

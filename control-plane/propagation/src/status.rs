@@ -343,43 +343,6 @@ fn listed(mut items: Vec<String>) -> String {
     }
 }
 
-/// Calls [`reports`] for Works that all hold their current manifest.
-#[deprecated = "use `reports`, which knows of outdated Works"]
-pub fn aggregated<'a>(
-    works: impl IntoIterator<Item = (&'a str, &'a Work)>,
-    cluster: impl Fn(&str) -> Option<&'a ClusterView>,
-) -> Vec<AggregatedStatusItem> {
-    reports(works, &BTreeSet::new(), cluster)
-}
-
-/// Calls [`render`] without the problems of the clusters.
-#[deprecated = "use `render`, which reports why pods do not run"]
-pub fn wanted(
-    binding: &ResourceBinding,
-    decision: &Decision,
-    items: Vec<AggregatedStatusItem>,
-    faults: &BTreeMap<String, super::overrides::OverrideError>,
-    now: Timestamp,
-) -> ResourceBindingStatus {
-    let targets = super::work::targets(&binding.spec).into_iter();
-    let faults = faults
-        .iter()
-        .map(|(cluster, fault)| (cluster.clone(), fault.to_string()));
-    let delivery = Delivery {
-        targets: targets.map(str::to_owned).collect(),
-        faults: faults.collect(),
-        ..Delivery::default()
-    };
-    render(
-        binding,
-        decision,
-        items,
-        &delivery,
-        &Problems::default(),
-        now,
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;

@@ -87,12 +87,6 @@ pub fn is_volume(api_version: &str, kind: &str) -> bool {
     api_version == "v1" && ["PersistentVolumeClaim", "PersistentVolume"].contains(&kind)
 }
 
-/// Returns whether a namespace is skipped by default.
-#[deprecated = "use `SkippedNamespaces::contains`, which follows the flag"]
-pub fn is_kept_here(namespace: &str) -> bool {
-    super::skipped::SkippedNamespaces::default().contains(namespace)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -167,43 +167,6 @@ pub fn render(
     Ok(work)
 }
 
-/// Calls [`render`] with Karmada's name for the Work.
-///
-/// # Errors
-/// An override policy cannot be applied.
-#[deprecated = "use `render`, which takes a name that is valid and unique"]
-pub fn wanted(
-    metadata: &Value,
-    pruned: &Value,
-    binding: &ResourceBinding,
-    cluster: &ClusterView,
-    overrides: &[Arc<Policy>],
-    completions: &BTreeMap<String, i64>,
-    standing: Option<&Work>,
-) -> Result<Work, OverrideError> {
-    let resource = &binding.spec.resource;
-    let slot = Slot {
-        name: &names::work_name(&resource.kind, &resource.name, &resource.namespace),
-        completions: completions.get(&cluster.name).copied(),
-        standing,
-    };
-    render(metadata, pruned, binding, cluster, overrides, slot)
-}
-
-/// Returns a Job's completions by cluster.
-#[deprecated = "use `jobs::assign`, which knows where the Job has finished"]
-pub fn completions(
-    template: &Value,
-    binding: &ResourceBindingSpec,
-    works: &BTreeMap<String, Work>,
-) -> BTreeMap<String, i64> {
-    let binding = ResourceBinding {
-        spec: binding.clone(),
-        ..ResourceBinding::default()
-    };
-    jobs::assign(template, &binding, works).completions
-}
-
 /// Returns a cluster's replica count after overrides, or `None` if the kind has no replicas or an override fails.
 pub fn overridden(
     template: &Value,

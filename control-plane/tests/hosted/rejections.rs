@@ -82,7 +82,7 @@ async fn what_cannot_be_is_not_sent() {
             json!({"kubernetesVersion": "1.31"}),
             json!({"kubernetesVersion": "1.34"}),
             "Drift",
-            vec!["kubernetesVersion", "pool a is at 1.30", "3 minor versions"],
+            vec!["kubernetesVersion", "pool a first: it is at 1.30", "3 minor versions"],
         ),
         (
             "back to an older version",

@@ -309,7 +309,7 @@ async fn switched_off_nothing_moves_and_the_binding_says_so() {
     eventually("the binding reports it", ARRIVES, async || {
         let binding = control_plane.object(&path).await?;
         let conditions = binding["status"]["conditions"].to_string();
-        if conditions.contains("Failover is switched off") {
+        if conditions.contains("Failover is disabled") {
             Ok(())
         } else {
             Err(conditions)

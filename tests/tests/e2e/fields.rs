@@ -573,7 +573,7 @@ async fn an_override_policy_for_everything_keeps_no_namespace_away() {
         panic!("{told:?}");
     };
     assert_eq!((*reason, *count), (&json!("DoesNotFit"), &json!(1)));
-    assert!(message.contains("goes there without it"), "{message}");
+    assert!(message.contains("without this policy"), "{message}");
     house.witness.agrees().await;
 }
 

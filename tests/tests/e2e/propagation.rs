@@ -370,7 +370,7 @@ async fn a_workload_that_cannot_run_is_reported_unhealthy() {
     create(&control_plane, "/api/v1/namespaces", &body).await;
     let mut broken = deployment(&namespace, "web", 1);
     broken["spec"]["template"]["spec"]["containers"][0]["image"] =
-        "registry.example/web:broken".into();
+        "registry.example/web:missing".into();
     create(&control_plane, &deployments_path(&namespace), &broken).await;
     let policies =
         format!("/apis/policy.karmada.io/v1alpha1/namespaces/{namespace}/propagationpolicies");

@@ -82,7 +82,7 @@ async fn a_cluster_in_push_mode_is_judged_by_the_control_planes_own_probe() {
     assert_eq!(reason, "ClusterNotReachable");
     says(
         &control_plane,
-        "the Secret karmada-cluster/pushed is not there",
+        "Secret karmada-cluster/pushed not found",
     )
     .await;
     tainted(

@@ -56,12 +56,6 @@ impl Index {
         self.inner.write().bindings.remove(path)
     }
 
-    /// Records a Work and returns the template that its manifest names, if there is one.
-    #[deprecated = "use `put_bound_work`, which follows a renamed manifest to its template"]
-    pub fn put_work(&self, object: &Object, table: &Table) -> Option<TemplateKey> {
-        self.put_bound_work(object, table, |_| None)
-    }
-
     /// Records a Work and returns its template, if it has one. `read` reads its binding from the store.
     pub fn put_bound_work(
         &self,

@@ -4,7 +4,7 @@ use evenkeel_control_plane::controllers::{
     cluster_health::checkpoint, registration::removals::Removal,
 };
 use evenkeel_hosted::operation::Operation;
-use evenkeel_propagation::failover::{application::Timer, rebalance::Memory};
+use evenkeel_propagation::{failover::application::Timer, plan::rebalance::Memory};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 

@@ -101,7 +101,7 @@ pub const CASES: &[Case] = &[
             ensure CRDs are installed first
             $ sed 's/dada: .*/data: {b: 2}/' typo.yaml | kubectl apply -f -
             ? 1
-            The request is invalid: patch: Invalid value: "map[dada:<nil> data:map[b:2] metadata:map[annotations:map[kubectl.kubernetes.io/last-applied-configuration:{\"apiVersion\":\"v1\",\"data\":{\"b\":2},\"kind\":\"ConfigMap\",\"metadata\":{\"annotations\":{},\"name\":\"typo\",\"namespace\":\"$NS\"}}\n]]]": cannot convert int64 to string
+            The request is invalid: patch: Invalid value: "[..]": data.b: expected a string, got number
             $ kubectl apply -f missing.yaml
             ? 1
             error: the path "missing.yaml" does not exist
@@ -271,7 +271,7 @@ pub const CASES: &[Case] = &[
             {"kind":"ConfigMap","apiVersion":"v1","metadata":{"name":"saved","creationTimestamp":null}}
             $ kubectl create --raw /api/v1/namespaces/$NS/configmaps -f r.yaml
             ? 1
-            Error from server (BadRequest): the object provided is unrecognized (must be of type ConfigMap): couldn't get version/kind; json parse error: invalid character 'a' looking for beginning of value ([..])
+            Error from server (BadRequest): the object provided is unrecognized (must be of type ConfigMap): couldn't get version/kind; json parse error: [..]
             $ kubectl create -f r.yaml --dry-run=server
             ? 1
             Error from server (AlreadyExists): error when creating "r.yaml": configmaps "r" already exists

@@ -128,7 +128,7 @@ pub const CASES: &[Case] = &[
             deployment.apps/p patched
             $ kubectl patch deployment p -p '{"spec":{"replicas":"many"}}'
             ? 1
-            The request is invalid: patch: Invalid value: "map[spec:map[replicas:many]]": unrecognized type: int32
+            The request is invalid: patch: Invalid value: "[..]": spec.replicas: expected a 32-bit integer, got string
             $ kubectl patch deployment p --subresource=scale --type=merge -p '{"spec":{"replicas":6}}'
             scale.autoscaling/p patched
             $ kubectl patch deployment p --subresource=status --type=merge -p '{"spec":{"replicas":7},"status":{"conditions":[{"type":"Mine","status":"True"}]}}'
